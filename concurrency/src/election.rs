@@ -64,6 +64,8 @@ impl Election {
     pub async fn campaign(&self, value: impl AsRef<[u8]>) -> Result<Leadership, Error> {
         let value = value.as_ref();
         let campaign = async {
+            // All tasks of a session would use the same key, so only one of them at a time may be a
+            // candidate.
             let turn = self.session.turn(&self.prefix).await;
             let joined = QueueKey::join(&self.session, &self.prefix, value, turn).await?;
             // The session may have had a key in the queue already, with another value.
@@ -164,6 +166,7 @@ struct Observer {
 
 impl Observer {
     /// Follows one leader after another, until an error occurs that a retry cannot resolve.
+    /// `recover` returns such an error, and pauses after any other.
     async fn run(&self) -> Result<(), Error> {
         let mut last_sent = None;
         loop {
@@ -195,6 +198,7 @@ impl Observer {
             for event in response.events() {
                 match (event.event_type(), event.kv()) {
                     (EventType::Put, Some(leader)) => self.publish(leader, last_sent).await,
+                    // The leader's key was deleted. The caller then looks for the next leader.
                     _ => return Ok(()),
                 }
             }

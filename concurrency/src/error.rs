@@ -25,13 +25,15 @@ pub enum Error {
 /// Interval between attempts to reach an unresponsive cluster.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Prepares the retry of a request that has failed with `error`. It replaces the client's token if
-/// users or roles have changed, and waits briefly, so that another member can take over or an
-/// election can end.
+/// Prepares the retry of a request that has failed with `error`. If the error says that users or
+/// roles have changed, it gets the client a new authentication token. Then it waits briefly, so
+/// that the retry can reach another member, or the cluster can elect a leader.
 ///
 /// # Errors
 /// Returns the error if it is not transient, because the same request would fail again.
 pub(crate) async fn recover(client: &Client, error: ClientError) -> Result<(), ClientError> {
+    // A successful refresh of the token resolves the error. If the refresh fails, its own error is
+    // judged instead.
     let error = if is_stale(&error) {
         client.refresh_token().await.err()
     } else {
@@ -80,9 +82,9 @@ fn is_stale(error: &ClientError) -> bool {
 }
 
 /// Returns whether the same request can succeed later, through another member or after an election.
-/// A deadline counts as transient, because a write runs into one while there is no leader. It is
-/// either that of the cluster, or that of the client, which the client reports as a cancelled
-/// request.
+/// An exceeded deadline counts as transient, because a write exceeds its deadline if the cluster
+/// has no leader. The code is `DeadlineExceeded` for the cluster's deadline, and `Cancelled` for
+/// the client's own.
 fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::GRpcStatus(status) => matches!(

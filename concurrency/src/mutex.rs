@@ -59,6 +59,8 @@ impl Mutex {
     /// [`Error::SessionLost`] if the session ends first; errors of the requests to the cluster.
     pub async fn lock(&self) -> Result<MutexGuard, Error> {
         let acquisition = async {
+            // All tasks of a session would use the same key, so they take turns within this process
+            // before one of them joins the queue.
             let turn = self.session.turn(&self.prefix).await;
             let joined = QueueKey::join(&self.session, &self.prefix, b"", turn).await?;
             if !joined.is_first {

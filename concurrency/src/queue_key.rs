@@ -31,10 +31,11 @@ pub(crate) struct QueueKey {
     /// Create revision of the key; 0 until it is known.
     revision: i64,
     is_released: bool,
-    /// The task that notices when the key is deleted by others, for example with its lease.
+    /// The task that notices when this key is deleted without a release, for example together with
+    /// its lease.
     watcher: Option<AbortHandle>,
-    /// The session's local lock for this queue. It keeps other tasks of the session, which would
-    /// have the same key, from using the queue.
+    /// The guard of a lock within this process, of which the session has one for each queue. It
+    /// keeps the session's other tasks out of the queue, because they would use the same key.
     turn: Option<tokio::sync::OwnedMutexGuard<()>>,
 }
 
@@ -89,6 +90,8 @@ impl QueueKey {
             turn: Some(turn),
         };
 
+        // The transaction creates the key, or reads it if it exists. Its second operation reads the
+        // first key of the queue in both cases.
         let put = PutOptions::new().with_lease(session.lease());
         let first = TxnOp::get(prefix, Some(oldest()));
         let txn = Txn::new()
@@ -105,6 +108,7 @@ impl QueueKey {
             Some(TxnOpResponse::Get(existing)) => existing.kvs().first().cloned(),
             _ => None,
         };
+        // A key that has just been created has the revision of this transaction.
         queue_key.revision = existing
             .as_ref()
             .map_or(revision, KeyValue::create_revision);
@@ -125,7 +129,8 @@ impl QueueKey {
         })
     }
 
-    /// Waits until all previous keys are deleted and this one still exists.
+    /// Waits until all earlier keys of the queue are deleted. Fails with `SessionLost` if this key
+    /// no longer exists then.
     pub(crate) async fn wait(&self) -> Result<(), Error> {
         let predecessors = newest().with_max_create_revision(self.revision - 1);
         loop {
@@ -161,7 +166,8 @@ impl QueueKey {
         }
     }
 
-    /// Writes another value if the key still exists.
+    /// Writes another value if the key still exists. Otherwise it fails with `NotLeader`; only
+    /// elections call this.
     pub(crate) async fn set(&self, value: &[u8]) -> Result<(), Error> {
         let put = PutOptions::new().with_lease(self.session.lease());
         let put = TxnOp::put(self.key.clone(), value, Some(put));
@@ -239,6 +245,8 @@ impl Drop for QueueKey {
             };
             // If the session is lost first, the key is deleted with its lease.
             let _ = session.unless_lost(deletion).await;
+            // The session's next task may join only now, because it would otherwise find the old
+            // key.
             drop(turn);
         });
     }
@@ -247,8 +255,8 @@ impl Drop for QueueKey {
 /// Waits until a key that existed at `revision` is deleted, and then lets the session check its
 /// lease.
 async fn watch_for_deletion(session: Session, key: Vec<u8>, mut revision: i64) {
-    // The watch starts after a pause, because most keys are released before that and then need
-    // none.
+    // The watch starts only after a pause. Most keys are released during that pause, and so never
+    // need a watch.
     sleep(RETRY_INTERVAL).await;
 
     let client = session.client();
@@ -264,7 +272,9 @@ async fn watch_for_deletion(session: Session, key: Vec<u8>, mut revision: i64) {
             Ok(result) if result.kvs().is_empty() => return session.check_lease(),
             Ok(result) => revision = result.header().map_or(0, |header| header.revision()),
             Err(error) => {
-                // Without permission to watch, the loss is detected at the next renewal.
+                // After an error that a retry cannot resolve, such as a missing permission to
+                // watch, this task gives up. The session then notices a lost lease at its next
+                // renewal.
                 if recover(client, error).await.is_err() {
                     return;
                 }

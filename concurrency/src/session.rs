@@ -25,7 +25,8 @@ use crate::error::{RETRY_INTERVAL, recover};
 const RENEWALS_PER_TTL: u32 = 3;
 /// Number of members that are tried in one TTL if none responds.
 const MEMBERS_TRIED_PER_TTL: u32 = 12;
-/// Error of the client if the response to its first renewal reports a missing lease.
+/// The error of `etcd_client` if the lease does not exist. Opening a stream of renewals already
+/// sends a first renewal, and fails with this text.
 const NO_LEASE: &str = "lease not found";
 
 /// A lease that is kept alive until the session is closed or its last clone is dropped.
@@ -242,6 +243,8 @@ async fn keep_alive(
 ) {
     let mut stream = None;
     while let Ok(Some((valid_until, used_stream))) =
+        // The loop ends if the lease does not exist, or if `deadline` passes before a renewal
+        // succeeds.
         timeout_at(deadline, renew(&client, lease, stream, ttl)).await
     {
         deadline = valid_until;
@@ -278,11 +281,14 @@ async fn renew(
             },
             () = sleep(ttl / MEMBERS_TRIED_PER_TTL) => {}
         }
+        // A request has failed, or none has been answered in time. The next one opens a new stream,
+        // which can lead to another member.
         requests.push(renew_through_member(client.lease_client(), lease, None));
     }
 }
 
-/// Renews the lease through one member, over the existing stream if there is one.
+/// Renews the lease through one member, over the existing stream if there is one. Returns `None` if
+/// the lease does not exist, which a response reports as a TTL of 0 or less.
 async fn renew_through_member(
     mut leases: LeaseClient,
     lease: i64,

@@ -39,11 +39,12 @@ pub struct Stm {
     isolation: Isolation,
     /// The value of each key that was read; `None` for a missing key.
     reads: BTreeMap<Vec<u8>, Option<KeyValue>>,
-    /// The values that the previous attempt has read again at `revision`, when its commit failed.
-    /// They spare this attempt a request for each of these keys.
+    /// The current values, at `revision`, of the keys that the previous attempt had read. Its
+    /// failed commit has returned them, so this attempt needs no request for these keys.
     previous_reads: BTreeMap<Vec<u8>, Option<KeyValue>>,
     writes: BTreeMap<Vec<u8>, Write>,
-    /// The revision of the first read; 0 before it.
+    /// The revision of the first read, or of `previous_reads` in a repeated attempt; 0 before any
+    /// read.
     revision: i64,
 }
 
@@ -208,7 +209,7 @@ impl Stm {
     }
 
     /// Commits the writes in one transaction, if the keys are unchanged as far as the isolation
-    /// requires it.
+    /// requires it. Otherwise the same transaction reads the keys again, for the next attempt.
     async fn commit(self) -> Result<Commit, Error> {
         let reads: Vec<Vec<u8>> = self.reads.keys().cloned().collect();
         let rereads = reads.iter().map(|key| TxnOp::get(key.clone(), None));

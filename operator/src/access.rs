@@ -57,8 +57,8 @@ use objects::{AccessObjects, UserCertificates};
 use secrets::Logins;
 use store::{AccessClient, CallErrors};
 
-/// The number of missing clusters that are cleaned up at the same time. The controller waits while
-/// there are more.
+/// The number of missing clusters that are cleaned up at the same time. When that many are in
+/// progress, the controller waits until one has finished.
 const MAX_MISSING_CLUSTERS: usize = 8;
 
 struct Context {
@@ -82,7 +82,8 @@ enum Error {
     Essential(String),
 }
 
-/// Runs the controller for users and roles until the process shuts down. `events` trigger it.
+/// Runs the controller for users and roles until the process shuts down. `events` has the changes
+/// of clusters, users and roles that trigger its passes.
 pub(crate) async fn run_controller(
     client: Client,
     arguments: &Arguments,
@@ -105,6 +106,9 @@ pub(crate) async fn run_controller(
     let controller = events.into_controller(arguments, move |change| {
         event_context.reconcile_cache.record_change(change)
     });
+    // The controller is also asked to reconcile clusters that do not exist, but that a user, a role
+    // or a leftover ConfigMap names. It reports each as `ObjectNotFound`, which starts the cleanup
+    // below.
     let records = namespaced_api(&context.client, arguments);
     let missing = missing_clusters(context.caches.clone(), controller.store(), records);
 
@@ -123,8 +127,8 @@ pub(crate) async fn run_controller(
         .await;
 }
 
-/// Runs one pass for a cluster. A periodic pass does nothing more if a cheap check shows that
-/// nothing has changed.
+/// Runs one pass for a cluster, if one is due. A periodic pass of an idle cluster ends early if a
+/// cheap check shows that nothing has changed.
 async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Result<Action, Error> {
     let trigger = match context.reconcile_cache.start(&object, Instant::now()) {
         Ok(trigger) => trigger,
@@ -153,8 +157,9 @@ async fn is_idle(context: &Context, last: &IdleAccess) -> bool {
     last.is_unchanged(&reader).await
 }
 
-/// Applies the users and roles of a cluster's objects, if a quorum responds. If everything was
-/// already as requested, it returns the state with which the next periodic pass compares.
+/// Issues the users' certificates, and applies the requested users and roles if a quorum responds.
+/// Without `auth.enabled` it disables authentication instead. If everything was already as
+/// requested, it returns the state with which the next periodic pass compares.
 async fn reconcile_access(
     context: &Context,
     object: &MetaStoreCluster,
@@ -192,7 +197,8 @@ async fn reconcile_access(
     let mut objects = read_objects(&reader, object).await?;
     objects.certificates = certificates;
 
-    // While the StatefulSet is being recreated, it is unknown whether members are reached with TLS.
+    // Without a StatefulSet, for example while it is being recreated, it is unknown whether members
+    // are reached with TLS. The empty argument is the default image, which only Jobs need.
     let Some(cluster) = reachable_cluster(&reader, object, "").await? else {
         objects.update_new_conditions(client).await?;
         return Ok(None);
@@ -206,8 +212,8 @@ async fn reconcile_access(
     };
 
     if spec.auth.enabled && !cluster.is_secure() {
-        // The members authenticate the operator by its certificate: without TLS it would lock
-        // itself out.
+        // The members authenticate the operator by its certificate. If it enabled authentication
+        // before they are reached with TLS, it would lock itself out.
         objects
             .update_all_conditions(client, &inactive_condition(Reason::IntroducingTls))
             .await?;
@@ -217,6 +223,7 @@ async fn reconcile_access(
         return sync_access(context, object, &cluster, &objects, members, store).await;
     }
 
+    // The spec requests no authentication. `store.enabled` says whether the members still have it.
     if store.enabled && is_password_port_open(&reader, &cluster).await? {
         // Without authentication, any client could use the password port. So authentication stays
         // enabled until the controller for clusters has removed that port.
@@ -260,6 +267,8 @@ async fn members(
 /// 2. Record what is about to be created, create it, and record the result.
 /// 3. Update the conditions of all objects.
 /// 4. Enable authentication, if that locks out neither root nor the operator.
+///
+/// Returns the state for the next periodic pass if there was nothing to change.
 async fn sync_access(
     context: &Context,
     object: &MetaStoreCluster,
@@ -280,6 +289,8 @@ async fn sync_access(
     };
 
     let mut logins = Logins::read(client.clone(), cluster, &objects.users).await?;
+    // If the administrator provides the certificates, this Secret determines the name of the
+    // operator's user. Its version is noted, so that a change of it ends the idle state.
     if let Some(names) = &cluster.spec.tls.secrets {
         let secrets: Api<Secret> = Api::namespaced(client.clone(), &cluster.namespace);
         let secret = secrets.get_metadata_opt(&names.operator).await?;
@@ -297,6 +308,8 @@ async fn sync_access(
     }
     let actual = store.read().await?;
 
+    // The record lists each user and role before it is created. So even after a crash it has all
+    // that the operator has created.
     let stored = record::read(client.clone(), object, cluster).await?;
     let planned = stored.covering_pending_changes(&desired, &actual);
     record::write_if_changed(client.clone(), object, cluster, &stored, &planned).await?;
@@ -335,7 +348,8 @@ async fn sync_access(
 }
 
 /// Publishes that authentication is now enabled, and warns about the `unmanaged` users, which have
-/// the role root without a matching object. Until now, any client could give itself that role.
+/// the role root although the operator did not create them. Until now, any client could give itself
+/// that role.
 async fn publish_auth_enabled(context: &Context, object: &MetaStoreCluster, unmanaged: &[&str]) {
     let note = "authentication is enabled: every client must authenticate".to_owned();
     publish_event(context, object, EventType::Normal, "AuthEnabled", note).await;

@@ -44,7 +44,8 @@ use crate::failpoint;
 pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Error> {
     let cluster = pass.cluster();
     let members = &pass.observation.members;
-    // Tests use this failpoint to simulate a crash between the two writes of a step.
+    // Tests use this failpoint to simulate a crash between the two writes of a step. In a release
+    // it does nothing.
     let between_writes = || failpoint::hit("within", step);
 
     match step {
@@ -116,6 +117,7 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
         Step::ChangeJob { change } => {
             change_job(pass.client(), &cluster.namespace, change).await?;
         }
+        // This ends a migration: its pod learns that the clients of the source are stopped.
         Step::SwitchOver { pod } => restore::switch_over(pass, pod).await?,
         Step::RecordRestoredVolume { volume } => {
             volume_records::record_volume(pass, 0, volume).await?;

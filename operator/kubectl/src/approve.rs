@@ -41,6 +41,8 @@ pub(crate) async fn approve(
         .status
         .as_ref()
         .and_then(|status| status.rollout.clone());
+    // The value of the annotation depends on the approvals that the status lists as used, because
+    // each value approves only one change.
     let approval = approval(&rollout.unwrap_or_default(), &template);
 
     // An operator of an earlier version reads only the former name of the annotation.

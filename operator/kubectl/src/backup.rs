@@ -94,6 +94,7 @@ impl TrackedObject for MetaStoreBackup {
             format!("{location}: revision {revision}")
         });
 
+        // The summary conditions, such as `Ready`, only repeat what the others say.
         let mut conditions = status.conditions;
         conditions.retain(|condition| !ConditionType::is_summary(&condition.type_));
         let messages = conditions.into_iter().map(|condition| condition.message);

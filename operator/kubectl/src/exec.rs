@@ -1,7 +1,7 @@
 //! Finds the pods in which `kubectl exec` works, before the subcommand `top` uses one of them.
 //!
-//! The pod of a dead node still seems to run. So only a probe, which runs a harmless command in the
-//! pod, shows whether it can be used.
+//! Kubernetes still reports the pod of a dead node as running. So only a probe, which runs a
+//! harmless command in the pod, shows whether the pod can be used.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -45,7 +45,8 @@ pub(crate) async fn probe(mut kubectl: Command, pod: String) -> anyhow::Result<(
     Ok(())
 }
 
-/// Runs probes concurrently, and returns their results in the same order.
+/// Runs probes concurrently, and returns their results in the same order. A probe that has not
+/// finished in time is cancelled, and its result is an error.
 pub(crate) async fn run_probes(
     probes: impl Iterator<Item = impl Future<Output = anyhow::Result<()>>>,
 ) -> Vec<anyhow::Result<()>> {

@@ -10,8 +10,9 @@ use crate::kubernetes::KubeClient;
 
 const OPERATOR_LABEL: &str = "app.kubernetes.io/name=metastore-operator";
 
-/// Prints a warning if no pod of an operator is running and ready. Most users may not list the pods
-/// of all namespaces, and can only get the warning of [`warn_if_unobserved`].
+/// Prints a warning if no pod of an operator is running and ready. It prints nothing if the pods of
+/// all namespaces cannot be listed. Most users lack that permission, and get only the warning of
+/// [`warn_if_unobserved`].
 pub(crate) async fn warn_if_not_running(kubernetes: &KubeClient) {
     let parameters = ListParams::default()
         .labels(OPERATOR_LABEL)

@@ -50,13 +50,16 @@ fn restart_status(cluster: &MetaStoreCluster) -> Option<&RestartStatus> {
 }
 
 /// Returns the progress of the requested restart, or of a later one that replaces it. `former` is
-/// the status from before the request; while the status still shows that, there is no progress.
+/// the status from before the request. As long as the status still names the `former` request, the
+/// operator has not seen the new one, and there is no progress.
 fn progress(cluster: &MetaStoreCluster, former: &RestartStatus) -> Progress {
     let restart = restart_status(cluster).filter(|restart| restart.request != former.request);
     let (Some(restart), Some(status)) = (restart, &cluster.status) else {
         return Progress::default();
     };
 
+    // `restart.pods` lists the pods that still have to restart, and `status.ready` is a text such
+    // as `3/3`.
     let all_ready = format!("{0}/{0}", cluster.spec.replicas);
     if restart.pods.is_empty() && status.ready == Some(all_ready) {
         return Progress {

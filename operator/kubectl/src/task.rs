@@ -140,8 +140,8 @@ impl TaskCommand {
         }
     }
 
-    /// Returns the spec of the MetaStoreTask. `uid` is the UID of the cluster, which a task that
-    /// can lose data must repeat as a confirmation.
+    /// Returns the spec of the MetaStoreTask. `uid` is the UID of the cluster. The operator runs a
+    /// task that can lose data only if its field `confirm` has that UID.
     fn spec(&self, uid: &str) -> anyhow::Result<MetaStoreTaskSpec> {
         let cluster = &self.cluster_args().cluster;
         let confirm = uid.to_owned();
@@ -284,6 +284,7 @@ fn parse_time(text: &str) -> anyhow::Result<Time> {
 /// Parses `all`, a revision or a time.
 fn parse_recovery_target(text: &str) -> anyhow::Result<RecoveryTarget> {
     if text == "all" {
+        // A target without a time and a revision means all archived changes.
         return Ok(RecoveryTarget::default());
     }
     if let Ok(revision) = text.parse::<i64>() {
@@ -306,6 +307,7 @@ impl TrackedObject for MetaStoreTask {
     fn progress(&self) -> Progress {
         let status = self.status.clone().unwrap_or_default();
         let mut conditions = status.conditions;
+        // The summary conditions, such as `Ready`, only repeat what the others say.
         conditions.retain(|condition| !ConditionType::is_summary(&condition.type_));
         let has_succeeded = conditions
             .iter()
@@ -325,7 +327,8 @@ impl TrackedObject for MetaStoreTask {
     }
 }
 
-/// Returns what the cluster will be recovered from, and what it may lose.
+/// Returns the lines that say from which member the cluster will be recovered, and which writes it
+/// may lose.
 fn recovery_summary(recovery: &RecoveryStatus) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(revision) = recovery.revision {

@@ -81,6 +81,8 @@ pub(crate) async fn run_top(
     let pod = members[0].pod.name_any();
     let mut message = format!("`metastore top` failed in the pod {pod} with the error above");
     if cluster.spec.auth.enabled {
+        // The common name of the certificate is the user. Unless the administrator provides the
+        // certificates, it is the name of the cluster.
         let user = match cluster.spec.tls.secrets {
             Some(_) => "with the common name of the members' certificate",
             None => "with the name of the cluster",
@@ -91,8 +93,9 @@ pub(crate) async fn run_top(
     bail!(message)
 }
 
-/// Returns the members in whose pods commands can run, and warns about the others. Those are left
-/// out because each would delay every update of `metastore top`.
+/// Returns the members in whose pods commands can run, and warns about the others. As an endpoint,
+/// each of the others would delay every update of `metastore top`. Fails if there are members and
+/// none responds.
 async fn responding_members(
     members: Vec<RunningMember>,
     kubectl: impl Fn() -> Command,

@@ -82,6 +82,8 @@ pub(crate) async fn undelete(
         past.check_selector(selector)?;
     }
 
+    // `apply` makes its own plans, and updates `live`. So the plan in the report shows what is left
+    // to do afterwards.
     let mut written = None;
     if args.yes {
         let result = apply::apply(&live_server, &past, &mut live, options).await;

@@ -2,8 +2,9 @@
 //! removes them again. The controller for users and roles does this for each MetaStoreUser that
 //! sets `certificateSecretNamespace`.
 //!
-//! Guarantees: the operator creates no Secret in another namespace than the user's. It changes one
-//! only while an annotation there names the user, and removes only what it has stored.
+//! Guarantees: the operator creates no Secret outside the namespace of the MetaStoreUser; the
+//! application has to create it. The operator changes such a Secret only as long as an annotation
+//! of the Secret names that MetaStoreUser, and removes only what it has stored there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +27,8 @@ use crate::runtime::FIELD_MANAGER;
 /// it. Its value is the namespace and name of that object, such as `shop/orders-ann`.
 const CONSENT_ANNOTATION: &str = "metastore.io/certificate-of";
 /// The type that an application's Secret must have, because it is the only type without required
-/// values. If the application's manifest had to contain such values, each apply of the manifest
-/// would replace the certificate.
+/// values. If the application's manifest had to contain such values, each `kubectl apply` of the
+/// manifest would overwrite the certificate.
 const SECRET_TYPE: &str = "Opaque";
 /// Key of the record in its ConfigMap.
 const RECORD_KEY: &str = "secrets";
@@ -68,8 +69,9 @@ impl ApplicationSecrets {
         let text = existing.and_then(|map| map.data?.remove(RECORD_KEY));
         let users = text.and_then(|text| serde_json::from_str(&text).ok());
         let mut users: BTreeMap<String, String> = users.unwrap_or_default();
-        // Entries of another form are dropped, because users can edit the ConfigMap, and may have
-        // fewer permissions than the operator.
+        // Entries that are not a namespace and a name are dropped. The operator builds requests
+        // from them, and a person who may edit the ConfigMap may have fewer permissions than the
+        // operator.
         users.retain(|location, _| is_location(location));
 
         Ok(Self {
@@ -146,7 +148,7 @@ impl ApplicationSecrets {
     pub(super) async fn remove_all(mut self) -> kube::Result<()> {
         self.remove_former(&BTreeSet::new()).await?;
 
-        // The record stays while it lists a Secret that the operator can no longer change.
+        // The record stays if the API server has rejected a removal, so that it can be tried again.
         if !self.users.is_empty() {
             return Ok(());
         }
@@ -174,9 +176,10 @@ impl ApplicationSecrets {
         }
     }
 
-    /// Replaces the files that the operator has stored in a Secret; `None` removes them.
-    /// Server-side apply retains the files of other clients. The resource version in the request
-    /// ensures that the Secret still exists and still has its annotation.
+    /// Replaces the files that the operator has stored in a Secret; `None` removes them. A file is
+    /// one value of the Secret, such as `tls.crt`. Server-side apply retains the files of other
+    /// clients. The resource version in the request ensures that the Secret still exists and still
+    /// has its annotation.
     async fn write_files(
         &self,
         secret: &Secret,
@@ -291,7 +294,8 @@ pub(super) fn check_consent(
 
     let Some(existing) = existing.filter(|existing| names_user(existing, &namespace, &name)) else {
         // The message is the same for a missing Secret and for a missing annotation, because the
-        // user may not be allowed to know which Secrets exist in that namespace.
+        // author of the MetaStoreUser may not be allowed to know which Secrets exist in that
+        // namespace.
         let message = format!(
             "there is no Secret {secret} with the annotation `{CONSENT_ANNOTATION}: {namespace}/{name}`, which allows the operator to \
              store the certificate there"

@@ -36,6 +36,8 @@ impl UserCertificates {
         object: &MetaStoreCluster,
     ) -> kube::Result<Self> {
         let mut certificates = Self::default();
+        // `current` has the issuer whose certificates the members present. The default image is not
+        // needed here.
         let current = &observe::cluster(object, "");
         let cached = Reader::cached(client.clone(), caches.clone());
         let namespace = current.namespace.as_str();
@@ -49,12 +51,14 @@ impl UserCertificates {
             return Ok(certificates);
         }
 
-        // The objects are read again from the API server, because the caches may lack an older
-        // object with the same user name, which takes precedence.
+        // The objects are read again from the API server. Of several objects with the same user
+        // name only the oldest counts, and the caches may lack it.
         let reader = Reader::current(client.clone(), caches.clone());
         let objects = AccessObjects::read(&reader, namespace, name).await?;
         stored.remove_former(&objects.user_object_names()).await?;
 
+        // During a change of the issuer, clients get certificates of the new one before the members
+        // do. The CA is read only if that issuer is the operator.
         let cluster = &current.with_issuer_for_clients();
         let ca = if issues_certificates(&cluster.spec) {
             certificates.read_ca(&reader, cluster).await?
@@ -122,6 +126,9 @@ impl UserCertificates {
             }
             existing => existing?,
         };
+        // `existing` is the Secret that the application mounts. cert-manager fills a separate one,
+        // `desired.secret`, from which the operator copies the certificate. With the operator's own
+        // CA there is no second Secret.
         let issued = if desired.secret == name {
             None
         } else {
@@ -161,8 +168,8 @@ impl UserCertificates {
         Ok(owned.and_then(|secret| Ca::read(&secret, CaKind::Client)))
     }
 
-    /// Returns the Secret of a user's certificate, if it exists. Notes its version, and when the
-    /// certificate must be renewed.
+    /// Returns a Secret, if it exists, and notes its version for the check of an idle cluster. If
+    /// it has a certificate, it also notes when that must be renewed.
     async fn read_secret(
         &mut self,
         reader: &Reader,
@@ -179,7 +186,8 @@ impl UserCertificates {
     }
 }
 
-/// Returns when a certificate must be renewed; `None` if the Secret has none.
+/// Returns when a certificate must be renewed: 30 days, a third of the longest lifetime, before it
+/// expires. Returns `None` if the Secret has none.
 pub(super) fn renewal_time(secret: &Secret) -> Option<SystemTime> {
     not_after(&text_value(secret, "tls.crt")?)?.checked_sub(MAX_LIFETIME / 3)
 }

@@ -15,7 +15,8 @@ use crate::observe::{ObjectVersions, Reader};
 /// A cluster whose users and roles were as requested when they were last compared.
 pub(super) struct IdleAccess {
     members: MemberClient,
-    /// Whether authentication is enabled, and the members' auth revision.
+    /// Whether authentication is enabled, and the members' auth revision, which grows with every
+    /// change of a user or role.
     auth: (bool, u64),
     /// The Secrets that determine how users authenticate, and those with their certificates.
     secrets: ObjectVersions,

@@ -59,10 +59,12 @@ pub(super) struct Issuer<'a> {
 pub(super) struct Issuance<'a> {
     pub(super) issuer: &'a Issuer<'a>,
     pub(super) user: &'a MetaStoreUser,
+    /// The certificate that the user should have. With cert-manager, its `secret` names the Secret
+    /// that cert-manager fills.
     pub(super) desired: Certificate,
-    /// The Secret that the user requests.
+    /// The Secret that the user requests for the application; `None` if it does not exist.
     pub(super) existing: Option<Secret>,
-    /// The Secret that cert-manager fills.
+    /// The Secret that cert-manager fills; `None` until it exists, and with the operator's own CA.
     pub(super) issued: Option<Secret>,
 }
 
@@ -70,6 +72,8 @@ impl Issuance<'_> {
     /// Issues and stores the certificate if that is necessary and allowed.
     pub(super) async fn run(&self, stored: &mut ApplicationSecrets) -> Result<(), Error> {
         let existing = self.existing.as_ref();
+        // A Secret in another namespace needs an annotation that allows the change. One in the
+        // user's namespace must belong to the user.
         if self.user.application_namespace().is_some() {
             check_consent(self.user, existing).map_err(Error::Unready)?;
         } else if let Some(restored) = existing.filter(|existing| self.is_restored(existing)) {
@@ -79,6 +83,7 @@ impl Issuance<'_> {
         }
 
         let metadata = self.metadata(&self.desired.secret);
+        // There is a `Certificate` object only if cert-manager is the issuer.
         let object = user_certificate_object(self.issuer.cluster, &self.desired, &metadata);
         let renewed = match object {
             Some(object) => self.request(&object).await?,
@@ -106,6 +111,8 @@ impl Issuance<'_> {
         let is_paused = cluster.spec.paused;
         let is_current = |secret: &Secret| {
             let is_trusted = text_value(secret, "ca.crt").as_ref() == Some(&trust);
+            // `is_still_valid` expects the `ca.crt` of this CA alone, while the Secret has the CAs
+            // of both issuers during a change. So it gets a copy with the expected value.
             let with_issuing_ca = with_trust(secret.clone(), &ca.trust_bundle());
             (is_paused || is_trusted)
                 && is_still_valid(&with_issuing_ca, desired, ca, now, is_paused)
@@ -127,6 +134,8 @@ impl Issuance<'_> {
     /// cert-manager overwrites any Secret of the requested name, so the name must not be taken. It
     /// does not delete its Secret either, so the user becomes an owner of that Secret.
     async fn request(&self, object: &Value) -> Result<Option<Secret>, Error> {
+        // `is_requested` says whether the `Certificate` of this name is this user's. Only then does
+        // the Secret that cert-manager has filled for it count as the user's, too.
         let requested = self.issuer.reader.metadata(object).await?;
         let is_requested = match requested {
             Some(requested) if self.is_owner(&requested) => true,
@@ -199,6 +208,8 @@ impl Issuance<'_> {
         secret.owner_references().is_empty()
             && !secret.labels().contains_key(CLUSTER_LABEL)
             && user.as_ref() == Some(&self.desired.common_name)
+            // Either cert-manager has issued the certificate, or the operator, whose Secrets have
+            // `NAMES_ANNOTATION`.
             && (is_from_cert_manager || secret.annotations().contains_key(NAMES_ANNOTATION))
     }
 
@@ -306,8 +317,8 @@ fn with_trust(mut secret: Secret, trust: &str) -> Secret {
 }
 
 /// Returns the error for a Secret that exists and does not belong to the user. The operator does
-/// not overwrite it, because a user could then replace any Secret of the namespace, such as the CA
-/// of a cluster.
+/// not overwrite it, because the author of a MetaStoreUser could then replace any Secret of the
+/// namespace, such as the CA of a cluster.
 fn name_taken(secret: &str) -> Error {
     let message = format!(
         "the Secret {secret} exists already and does not belong to this user: delete it, or use another name"

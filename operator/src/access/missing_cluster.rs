@@ -74,7 +74,8 @@ fn all_recorded_clusters(
 }
 
 /// Sets the conditions of the users and roles of a cluster that the controller has not found, and
-/// removes their certificates from other namespaces.
+/// removes their certificates from other namespaces. It does nothing if another installation of the
+/// operator manages the namespace.
 pub(super) async fn report_missing_cluster(context: &Context, cluster: &ObjectRef<DynamicObject>) {
     let namespace = cluster.namespace.as_deref().unwrap_or_default();
     let name = cluster.name.as_str();
@@ -85,8 +86,8 @@ pub(super) async fn report_missing_cluster(context: &Context, cluster: &ObjectRe
     let mut pauses = RETRY_PAUSES.into_iter();
     while let Err(error) = clean_up(context, namespace, name).await {
         tracing::warn!(namespace, cluster = name, %error, "failed to clean up after a missing cluster");
-        // A rejected request is not repeated: it would be rejected again, and the controller waits
-        // meanwhile.
+        // A rejected request is not repeated. It would be rejected again, and the pauses can hold
+        // up the controller, which runs only a few cleanups at a time.
         if matches!(&error, kube::Error::Api(status) if is_rejected(status)) {
             return;
         }
@@ -116,8 +117,9 @@ async fn clean_up(context: &Context, namespace: &str, name: &str) -> kube::Resul
         .await
 }
 
-/// Removes the certificates of the cluster's users from other namespaces. While members outlive
-/// their cluster, only those of deleted users are removed.
+/// Removes the certificates of the cluster's users from other namespaces. If the members still run
+/// although their cluster was deleted, applications still need their certificates, so only those of
+/// deleted users are removed.
 async fn remove_certificates(
     client: &Client,
     reader: &Reader,

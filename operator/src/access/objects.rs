@@ -74,7 +74,7 @@ impl AccessObjects {
     }
 
     /// Returns whether the users' certificates remain as they are until a Secret changes or they
-    /// expire.
+    /// are due for renewal. That is so if all were issued, and the issuer is not being changed.
     pub(super) fn has_settled_certificates(&self, cluster: &ClusterObject) -> bool {
         self.certificates.errors.is_empty() && cluster.with_other_issuer().is_none()
     }
@@ -82,6 +82,7 @@ impl AccessObjects {
     /// Returns the requested users and roles, including root and the operator's own user.
     pub(super) fn desired_access(&self, operator: &str, logins: &Logins) -> DesiredAccess {
         let mut desired = DesiredAccess::default();
+        // The role root is built in, so no object can define it.
         for role in self
             .roles
             .iter()
@@ -91,6 +92,8 @@ impl AccessObjects {
             desired.roles.insert(role.name_any(), permissions);
         }
 
+        // A user whose password cannot be read gets no login. The plan then neither creates nor
+        // deletes it.
         let login = |user: &str| logins.by_user.get(user)?.as_ref().ok().cloned();
         for user in &self.users {
             let desired_user = User {
@@ -199,8 +202,8 @@ impl AccessObjects {
         self.update_all_conditions(client, condition).await
     }
 
-    /// Sets the condition of new objects while no member of their cluster responds. Other objects
-    /// remain unchanged.
+    /// Reports `NoQuorum` on new objects, in a pass that cannot apply them yet, usually because no
+    /// quorum responds. Other objects keep their conditions.
     pub(super) async fn update_new_conditions(mut self, client: Client) -> kube::Result<()> {
         self.users.retain(|user| AccessObject::from(user).is_new());
         self.duplicates

@@ -36,8 +36,10 @@ pub(super) async fn read(
     Ok(from_data(&data, incarnation(object)))
 }
 
-/// Parses the data of the ConfigMap. The recorded auth revision is discarded if the incarnation has
-/// changed: an in-place restore also restores old passwords, even if the auth revision is the same.
+/// Parses the data of the ConfigMap. The record's `revision` is the members' auth revision at which
+/// all passwords were known to be correct; 0 makes the controller set them again. It is reset if
+/// the incarnation has changed, because an in-place restore also restores old passwords, possibly
+/// with the same auth revision.
 fn from_data(data: &BTreeMap<String, String>, incarnation: Option<String>) -> AccessRecord {
     let value = data
         .get(RECORD_KEY)

@@ -108,8 +108,9 @@ fn password(secret: &Secret, key: &str) -> Option<String> {
     text_value(secret, key).filter(|password| !password.is_empty())
 }
 
-/// Returns a text that changes whenever the password changes. It also changes with any other change
-/// of the Secret.
+/// Returns a text that changes whenever the password changes. The operator records it instead of
+/// the password, to notice when the password must be set again. It also changes with any other
+/// change of the Secret.
 fn version(secret: &Secret, key: &str) -> String {
     let uid = secret.uid();
     let version = secret.resource_version();

@@ -91,7 +91,9 @@ impl AccessClient {
     }
 
     /// Executes the calls, notes the successful ones in `record`, and returns the errors of the
-    /// others. `record` is the operator's list of the users and roles that it has created.
+    /// others. `record` is the operator's list of the users and roles that it has created. It also
+    /// gets the resulting auth revision, which tells the next pass whether the passwords are still
+    /// correct.
     pub(super) async fn run_calls(
         &mut self,
         calls: &[AuthCall],
@@ -106,6 +108,8 @@ impl AccessClient {
             if call_errors.blocks_call(call) {
                 continue;
             }
+            // The result says whether the call has changed anything. A successful call about a role
+            // always has.
             let result = match call.user() {
                 Some(user) => self.change_user(call, passwords.get(user)).await,
                 None => self.change_role(call).await.map(|()| true),
@@ -190,8 +194,8 @@ impl AccessClient {
             }
             AuthCall::SetPassword(name, login) => {
                 let password = match login {
-                    // A user that authenticates with a certificate gets a password that no client
-                    // knows.
+                    // The user is to authenticate only with a certificate from now on. So any
+                    // former password is replaced by one that no client knows.
                     LoginMethod::Certificate => random_password(),
                     LoginMethod::Password(_) => password,
                 };
@@ -236,7 +240,7 @@ impl AccessClient {
 
 impl CallErrors {
     /// Returns whether a call must be skipped after these errors. A user for which a call has
-    /// failed gets no roles, because it may still belong to another client.
+    /// failed gets no roles, because it may still have a password that another client has set.
     fn blocks_call(&self, call: &AuthCall) -> bool {
         matches!(call, AuthCall::GrantRole(user, _) if self.users.contains_key(user))
     }

@@ -4,6 +4,9 @@
 //! Certificates are renewed long before they expire, and CAs are replaced in phases. Members reload
 //! all files automatically. Certificates are also renewed while a cluster is paused or hibernated,
 //! since its members would otherwise reject each other after the expiry.
+//!
+//! A function returns `Error::Outdated` if it does not find what the plan has counted on, such as
+//! the CA. The next pass then observes the cluster again.
 
 use std::time::SystemTime;
 
@@ -66,7 +69,8 @@ pub(crate) async fn renew_operator_certificate(
     }
 }
 
-/// Creates the CA for one port in a new Secret, and adds it to `tls`.
+/// Creates the CA for one port in a new Secret, and adds it to `tls`. `object` is the cluster as
+/// Kubernetes stores it, and `cluster` is the same in the form that the plan needs.
 pub(super) async fn create_ca(
     client: Client,
     object: &MetaStoreCluster,
@@ -75,6 +79,8 @@ pub(super) async fn create_ca(
     kind: CaKind,
 ) -> Result<(), Error> {
     let name = ca_secret(cluster, kind);
+    // A user requests a rotation with an annotation of the cluster. The new CA records its current
+    // value as fulfilled, so that it is not rotated at once.
     let requested = rotation_request(object);
     let first = Ca::create(&name, kind, requested, SystemTime::now())?;
     let data = [
@@ -150,10 +156,12 @@ pub(super) async fn rotate_ca(
 pub(super) async fn replace_cas(pass: &Pass<'_>) -> Result<(), Error> {
     let tls = &pass.outcome.tls;
     let namespace = &pass.cluster().namespace;
+    // During a change of the issuer, `tls.other` has the CAs of the second issuer.
     let other = tls.other.iter().flat_map(|other| &other.cas);
     let former: Vec<_> = tls.cas.iter().chain(other).collect();
     for former in former {
         let name = &former.name;
+        // As in `create_ca`, the new CA fulfils a requested rotation.
         let requested = rotation_request(pass.object);
         let next = Ca::create(name, former.kind, requested, SystemTime::now())?;
         patch_secret(pass.client(), namespace, name, &next.patch()).await?;
@@ -174,8 +182,8 @@ pub(super) async fn store_trust(
 }
 
 /// Copies the client certificate for applications from the Secret of its issuer into the Secret
-/// that the applications use. Until the first change of the issuer, cert-manager has filled the
-/// latter itself, so that is stopped first.
+/// that the applications use. The first issuer of a cluster fills the applications' Secret
+/// directly. If that issuer was cert-manager, this function first makes it stop doing so.
 pub(super) async fn copy_client_certificate(
     client: Client,
     cluster: &ClusterObject,
@@ -189,9 +197,9 @@ pub(super) async fn copy_client_certificate(
     Ok(apply(client, &json!(secret)).await?)
 }
 
-/// Adds the annotation that names the operator as the issuer. It matters if cert-manager has to
-/// fill the Secret later: without the annotation, cert-manager would accept the current
-/// certificate, and replace it with one of its own CA only when it expires.
+/// Adds cert-manager's annotation for the name of the issuer, with the operator as its value. It
+/// matters if cert-manager has to fill the Secret later: without the annotation, cert-manager would
+/// accept the current certificate, and replace it with one of its own CA only when it expires.
 fn name_issuer(secret: &mut Secret) {
     let annotations = secret.metadata.annotations.get_or_insert_default();
     annotations.insert(ISSUER_ANNOTATIONS[0].to_owned(), OPERATOR.to_owned());
@@ -245,8 +253,9 @@ mod tests {
         assert!(result.is_ok(), "{result:?}");
     }
 
-    /// The user may request cert-manager before the bootstrap, or before a change to the operator's
-    /// CA has started.
+    /// The annotation makes cert-manager replace this certificate. That is needed if the user
+    /// requests cert-manager after the operator has filled the Secret: before the bootstrap, or
+    /// before a change to the operator's CA has started.
     #[tokio::test]
     async fn cert_manager_replaces_certificates_of_the_operator() {
         let (client, cluster) = (api_with(&[]).0, default_cluster());

@@ -13,6 +13,7 @@ use super::pass::Pass;
 
 /// Deletes the claim of an ordinal, whose UID is `claim`, and then its pod. Kubernetes completes
 /// the deletion of the claim when the pod has terminated, and the StatefulSet creates both again.
+/// `between_writes` lets tests simulate a crash.
 pub(super) async fn delete_volume(
     pass: &Pass<'_>,
     ordinal: Ordinal,

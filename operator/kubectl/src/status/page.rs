@@ -23,6 +23,8 @@ pub(super) fn format_cluster(cluster: &MetaStoreCluster, now: Timestamp) -> Stri
     [summary, members, conditions].join("\n")
 }
 
+/// Returns the first table. Its message is recorded in `printed`, so that the table of conditions
+/// can refer to it instead of repeating it.
 fn summary_table(
     cluster: &MetaStoreCluster,
     printed: &mut PrintedMessages,
@@ -92,6 +94,7 @@ fn certificate_summary(cluster: &MetaStoreCluster, now: Timestamp) -> Option<Str
         return Some(format!("{valid}, but see the condition CertificatesReady"));
     }
     if cluster.spec.tls.secrets.is_some() {
+        // With swapped arguments, `age` returns the time from now until the expiry.
         let left = age(Some(&Time(now)), first.not_after.0);
         return Some(format!(
             "{valid}; the first to expire is {}, in {left}",
@@ -115,7 +118,8 @@ pub(super) fn needs_attention(certificates: &Condition) -> bool {
             .any(|reason| reason.name() == certificates.reason)
 }
 
-/// Returns the kind of an operation, its duration and its last step.
+/// Returns the kind, the duration and the last step of the operation that the operator has in
+/// progress, such as a rollout.
 fn describe(operation: &Operation, now: Timestamp) -> String {
     let duration = age(Some(&operation.started_at), now);
     let text = format!(

@@ -6,11 +6,13 @@
 
 use std::collections::BTreeMap;
 
-/// A shorter clause is easier to read again than to look up.
+/// The size from which a clause counts as long. A shorter clause is easier to read again than to
+/// look up.
 const MIN_LONG_CLAUSE_BYTES: usize = 30;
 const SEPARATOR: &str = "; ";
 
-/// The clauses of the messages on a page, each with the name of the first row that has it.
+/// The clauses of the messages on a page, each with the name of the first row that has it. A clause
+/// is a part of a message between semicolons.
 #[derive(Default)]
 pub(super) struct PrintedMessages(BTreeMap<String, String>);
 

@@ -1,5 +1,6 @@
 //! Carries out the plan of `undelete --yes`: it creates the objects stage by stage, and then gives
-//! them their owners back.
+//! them their owners back. Here a stage is a group of kinds, such as all workloads, and a step is
+//! what the plan has decided for one object.
 //!
 //! The plan is computed again before each stage, from the responses so far. So an object that was
 //! refused, or that another client has created meanwhile, holds back the objects that depend on it.
@@ -39,8 +40,9 @@ pub(super) async fn apply(
         }
     }
 
-    // Finish the copies in reverse order, so that owners come first. An unfinished owner could copy
-    // its mark, which is an annotation, to its dependents again.
+    // Finish the copies. The plan has dependents before their owners, so the reverse order finishes
+    // owners first. Otherwise the controller of an unfinished owner could copy the owner's mark,
+    // which is an annotation, to a finished dependent.
     let steps = plan(past, writer.live, options).steps;
     for step in steps.iter().rev() {
         if step.action == Action::Finish {
@@ -59,7 +61,8 @@ struct Writer<'a, S> {
 
 impl<S: Objects> Writer<'_, S> {
     /// Creates the object of a step if it is missing, and gives a custom resource its status. For a
-    /// claim, it first reserves the old volume.
+    /// claim whose old volume is retained and released, it first reserves that volume. It does
+    /// nothing for an object that the plan skips, holds or reports as refused.
     async fn restore(&mut self, step: &Step<'_>, options: &Options) -> anyhow::Result<()> {
         if !step.is_returning() {
             return Ok(());
@@ -85,7 +88,7 @@ impl<S: Objects> Writer<'_, S> {
     }
 
     /// Reserves a released volume for the claim of this step. Returns whether the volume now waits
-    /// for that claim.
+    /// for that claim. If the reservation fails, the claim is recorded as refused.
     async fn reserve_volume(&mut self, step: &Step<'_>) -> anyhow::Result<bool> {
         let claim = &step.past.object;
         let Some(id) = volume_id(claim) else {
@@ -174,6 +177,8 @@ impl<S: Objects> Writer<'_, S> {
         Ok(())
     }
 
+    /// Records that the object of a step is refused. All later plans, and the report, take that
+    /// into account.
     fn refuse(&mut self, step: &Step<'_>, message: String) {
         self.live.refusals.insert(step.id.clone(), message);
     }

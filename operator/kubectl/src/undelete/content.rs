@@ -17,8 +17,9 @@ use super::kind::{ObjectId, Origin};
 use super::state::{Live, PastObject, is_being_deleted};
 
 pub(super) const FIELD_MANAGER: &str = "kubectl-metastore-undelete";
-/// The name of the mark is this prefix, followed by the UID of the past object. The UID cannot be
-/// the value: a Deployment copies its annotations to its ReplicaSet, and would overwrite it there.
+/// The name of the mark is this prefix, followed by the UID of the past object. With one name for
+/// all marks and the UID as the value, a Deployment would overwrite the mark of its ReplicaSet, to
+/// which it copies its annotations.
 const MARK_PREFIX: &str = "undelete.metastore.io/";
 /// Annotations that are true only for the old object. With the first two, Kubernetes would consider
 /// a new claim lost.
@@ -150,15 +151,18 @@ pub(super) fn is_unfinished_copy(past: &DynamicObject, live: &DynamicObject) -> 
     live.annotations().contains_key(&mark(past)) && !is_being_deleted(live)
 }
 
-/// Returns a missing owner that the copy has to wait for. A pod or a Job does not count, because
-/// `undelete` never creates those.
+/// Returns an owner of the past object that is missing or being deleted in the live cluster. The
+/// copy stays unfinished until there is none. A pod or a Job does not count, because `undelete`
+/// never creates those.
 pub(super) fn missing_owner(past: &DynamicObject, live: &Live) -> Option<ObjectId> {
     let mut owners = past.owner_references().iter().map(ObjectId::of_owner);
     owners.find(|id| !id.is_pod_or_job() && live.objects.get(id).is_none_or(is_being_deleted))
 }
 
-/// Returns the patch that gives the copy of a custom resource its past status. There is no patch if
-/// the status was written with the object, or if any client has written it since.
+/// Returns the patch that gives the unfinished copy of a custom resource its past status. Only a
+/// kind with a status subresource needs it, because the API server stores the status of other kinds
+/// when it creates the object. There is no patch if any client has written the copy's status
+/// already.
 pub(super) fn status_patch(past: &PastObject, copy: &DynamicObject) -> Option<Value> {
     let with_subresource = Origin::Custom {
         has_status_subresource: true,

@@ -29,7 +29,7 @@ pub(super) enum Origin {
     Custom { has_status_subresource: bool },
 }
 
-/// The groups in which objects are created, in this order.
+/// The groups of kinds in which `undelete` creates the objects, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     Namespace,
@@ -57,7 +57,8 @@ impl Stage {
         Self::CustomResources,
     ];
 
-    /// Returns whether the objects of this stage can start pods.
+    /// Returns whether the objects of this stage can start pods. A custom resource can do so
+    /// through its operator.
     pub(super) fn can_run(self) -> bool {
         self >= Self::Workloads
     }

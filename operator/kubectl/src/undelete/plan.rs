@@ -15,7 +15,8 @@ use super::kind::{Kind, ObjectId, Origin, Scope, Selector, Stage};
 use super::state::{Live, Past, PastObject, is_being_deleted};
 use super::volume::{Volume, find_volume, items, uses_claim};
 
-/// The limit for following owners, which can form a cycle. Real chains have three or four links.
+/// The maximum length of a chain of owners that is followed. It is needed because owners can form a
+/// cycle. Real chains have three or four objects.
 const MAX_OWNER_DEPTH: usize = 16;
 
 #[derive(clap::Args, Default)]
@@ -108,7 +109,9 @@ impl Step<'_> {
         matches!(self.action, Action::Create | Action::Finish | Action::Keep)
     }
 
-    /// Returns whether this is a claim with data that a pod would not find.
+    /// Returns whether this is a claim whose old data a new pod would not find: its volume is lost
+    /// or not released yet, or the claim itself does not return. A claim that only pods or Jobs
+    /// owned does not count.
     fn is_missing_its_data(&self, live: &Live) -> bool {
         match self.volume {
             Volume::None => false,
@@ -189,6 +192,8 @@ fn decide(step: &Step<'_>, past: &Past, live: &Live, options: &Options) -> Actio
         return Action::Skip("its Deployment exists, and has its own".to_owned());
     }
 
+    // A custom resource that stands for one-time work could make its operator do that work again.
+    // It is created only if the user names it.
     if step.past.kind.origin != Origin::BuiltIn && !options.names(&step.past.kind, &step.id.name) {
         let remedy = "to create it anyway, name it with --only";
         if is_like_a_job(&step.past.object) {
@@ -254,8 +259,9 @@ fn belongs_to_pods_or_jobs(object: &DynamicObject) -> bool {
     !owners.is_empty() && ids.all(|id| id.is_pod_or_job())
 }
 
-/// Returns whether the status of a custom resource reports an end, as those of workflows, backups
-/// and tasks do. Its operator could run such a resource again before its status is back.
+/// Returns whether the status of a custom resource says that its work has ended, as that of a
+/// workflow, a backup or a task does. Its operator could run such a resource again between its
+/// creation and the patch that restores its status.
 fn is_like_a_job(object: &DynamicObject) -> bool {
     let status = &object.data["status"];
     let end_times = [

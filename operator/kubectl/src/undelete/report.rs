@@ -23,16 +23,21 @@ const CANNOT_RETURN: [&str; 4] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum Outcome {
+    /// The object will be created. `Created` says that this run has written it.
     Create,
     Created,
+    /// A volume will be bound to its old claim again. `Bound` says that this run has done so.
     Bind,
     Bound,
+    /// The object is an unfinished copy, which still has to get its owners.
     Finish,
     Exists,
     Skipped,
+    /// The object exists with other content than in the past, and is left alone.
     Differs,
     Held,
     Refused,
+    /// The API server of the past cannot list this kind.
     Unreadable,
 }
 
@@ -112,7 +117,7 @@ impl Report {
         }
     }
 
-    /// Returns whether every object that is meant to return is planned, or exists.
+    /// Returns whether no object is held, refused or unreadable.
     pub(super) fn is_complete(&self) -> bool {
         let mut entries = self.objects.iter();
         entries.all(|entry| entry.action < Outcome::Held)

@@ -14,8 +14,8 @@ use super::server::{Answer, Objects as _, Server};
 use super::state::{Live, Past, PastObject, check_namespace};
 use super::volume::{items, volume_id};
 
-/// The versions in which each kind is served, the best one first. The key is the API group and the
-/// name of the kind.
+/// The versions in which each kind is served, in the order in which they are tried. The key is the
+/// API group and the name of the kind.
 type Kinds = BTreeMap<(String, String), Vec<Kind>>;
 
 pub(super) struct Survey<'a> {
@@ -43,6 +43,7 @@ impl<'a> Survey<'a> {
 
         let kinds = survey.discover().await?;
         for versions in kinds.values() {
+            // All versions of a kind have the same scope.
             if versions[0].scope == Scope::Namespace {
                 survey.read_kind(versions).await?;
             }
@@ -71,8 +72,8 @@ impl<'a> Survey<'a> {
         let cluster_kind =
             |group, kind, plural| Kind::built_in(group, kind, plural, Scope::Cluster);
 
-        // Aggregated groups are left out, because the API server of the past would forward their
-        // requests to a live server.
+        // Aggregated groups, which a separate server serves behind the API server, are left out.
+        // The API server of the past would forward their requests to the live one of these servers.
         let services = cluster_kind("apiregistration.k8s.io/v1", "APIService", "apiservices");
         let aggregated = server.list(&services, aggregated_group).await?;
         let aggregated = BTreeSet::from_iter(server.require(aggregated)?);
@@ -137,6 +138,7 @@ impl<'a> Survey<'a> {
                 }
             };
 
+            // The live cluster is not asked if no object of this kind will be created.
             if kind.skip_reason().is_some() || past.is_empty() {
                 self.add(kind, past, Ok(Vec::new()));
                 return Ok(());
@@ -159,6 +161,7 @@ impl<'a> Survey<'a> {
             Some((kind, past, live)) => self.add(kind, past, live),
             // Without the claims, nothing shows which workloads would start without their data.
             None if kind.id("").is_claim() => bail!("the past cannot list {kind}: {message}"),
+            // Events never return, so it is no problem that they are unreadable.
             None if kind.key() == ("", "Event") => {}
             None => self.past.unreadable.push((kind.clone(), message)),
         }
@@ -180,8 +183,8 @@ impl<'a> Survey<'a> {
         let list = self.past_server.list(kind, extract).await?;
 
         match self.options.selected_names(kind) {
-            // Claims are never read one by one, because a workload would not wait for the claims
-            // that are not named.
+            // Claims are never read one by one. The plan would not know the claims that `--only`
+            // does not name, and would start workloads without their data.
             Some(names) if list.is_err() && !kind.id("").is_claim() => {
                 self.past_server.get_each(kind, &names).await
             }

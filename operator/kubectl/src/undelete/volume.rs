@@ -15,10 +15,11 @@ pub(super) enum Volume {
     None,
     /// The volume is bound to the live claim, or reserved for a claim of this name.
     Kept,
-    /// The volume is retained, and its `claimRef` has the UID of a deleted claim. A new claim can
-    /// use it after [`release_patch`].
+    /// The volume has the reclaim policy `Retain`, and its `claimRef` still has the UID of a
+    /// deleted claim. A new claim can use it after [`release_patch`] has removed that UID.
     Released,
-    /// The volume is retained, but Kubernetes has not released it yet.
+    /// The volume has the reclaim policy `Retain`, but Kubernetes has not set its phase to
+    /// `Released` yet.
     Busy,
     /// The claim cannot get the volume back, for this reason.
     Lost(String),
@@ -45,6 +46,7 @@ pub(super) fn find_volume(id: &ObjectId, claim: &DynamicObject, live: &Live) -> 
         return lost("is no longer reserved for it");
     }
 
+    // A claim of this name may exist again, for example from an interrupted run.
     let live_claim = live.objects.get(id);
     if let Some(live_claim) = live_claim {
         if reference["uid"].is_string() && reference["uid"] == json!(live_claim.uid()) {
@@ -61,6 +63,7 @@ pub(super) fn find_volume(id: &ObjectId, claim: &DynamicObject, live: &Live) -> 
     if volume.data["spec"]["persistentVolumeReclaimPolicy"] != "Retain" {
         return lost("is about to be deleted: set its persistentVolumeReclaimPolicy to Retain now");
     }
+    // Without a UID, the volume waits for any claim of this name.
     if reference["uid"].is_null() {
         return Volume::Kept;
     }
