@@ -66,7 +66,8 @@ pub(crate) struct Proposer {
 }
 
 impl Proposer {
-    /// `first_sequence` must be higher than all sequence numbers of earlier runs of this member.
+    /// The sequence numbers from `first_sequence` on must not have been used by an earlier run of
+    /// this member.
     pub(crate) fn new(queue: Arc<Queue>, replica: Arc<Replica>, first_sequence: u64) -> Self {
         Self {
             queue,
@@ -78,7 +79,7 @@ impl Proposer {
         }
     }
 
-    /// Runs until the group is stopped.
+    /// Runs until raft is stopped.
     pub(crate) async fn run(mut self) {
         tokio::spawn(follow_leadership(self.queue.clone(), self.replica.clone()));
         let mut attempts = FutureSet::default();
