@@ -1,6 +1,6 @@
-//! Finds the largest groups of keys in one pass over ordered keys. It serves usage reports for
-//! which no sums exist: those with another grouping than the store's own, and those of a snapshot
-//! file.
+//! Finds the largest groups of keys in one pass over ordered keys. The index keeps sums only for
+//! the store's own grouping, which says at which prefix keys are divided into groups. This module
+//! serves the other usage reports: those with another grouping, and those of a snapshot file.
 //!
 //! The sums are exact, and the memory does not depend on the number of keys or groups.
 
@@ -17,7 +17,8 @@ pub struct LargestGroups {
     grouping: Grouping,
     /// The groups that can still get more keys. Each prefix extends the previous one. Several
     /// groups can be open, because the keys of a group are not always adjacent: `/a/1` and `/a/3`
-    /// of the group `/a/` surround the group `/a/2/`.
+    /// of the group `/a/` surround the group `/a/2/`. A group is complete once a key lacks its
+    /// prefix.
     open: Vec<(Box<[u8]>, Usage)>,
     /// The largest of the complete groups.
     largest: BTreeMap<Rank, Usage>,

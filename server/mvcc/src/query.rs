@@ -22,8 +22,8 @@ pub struct Query {
     pub limit: i64,
     /// The revision to read; 0 or less for the newest.
     pub revision: i64,
-    /// If the order is `None` and the target is not the key, etcd selects the keys within the limit
-    /// in the order of keys, and only then sorts them by the target, ascending.
+    /// If the order is `None` and the target is not the key, etcd reads only the first keys of the
+    /// range, one more than the limit. It sorts just these by the target, ascending.
     pub order: SortOrder,
     pub target: SortTarget,
     /// Whether to omit the values. Unless the keys are sorted by value, leases are omitted too, as

@@ -1,5 +1,5 @@
 //! The table of active alarms (etcd: `server/etcdserver/api/v3alarm`). Alarm commands of the log
-//! change it, and requests read it through the `StateView`.
+//! change it, and requests read it through the `StateView`, the handle for other threads.
 //!
 //! A member has at most one alarm of each kind, and alarms are listed by kind and member.
 //! `apply/admission.rs` defines which commands an alarm blocks.

@@ -11,7 +11,8 @@ use crate::{FatalError, LogPosition, system_rows};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppliedState {
     pub applied: Option<LogPosition>,
-    /// The last value that raft passed to [`crate::StateMachine::apply_membership`].
+    /// Raft's own description of its voters and learners, which the state machine stores without
+    /// interpreting it (see [`crate::StateMachine::apply_membership`]).
     pub raft_membership: Option<Vec<u8>>,
 }
 
@@ -33,12 +34,13 @@ impl AppliedState {
         })
     }
 
-    /// Reads the value of [`crate::Members::origin`].
+    /// Reads the origin of the state; 0 if it did not begin with a restore.
     pub fn read_origin(snapshot: &Snapshot) -> Result<u64, FatalError> {
         Ok(system_rows::read_number(snapshot, system_rows::ORIGIN)?.unwrap_or(0))
     }
 
-    /// Reads the value of [`crate::Members::origin_content`].
+    /// Reads the second checksum of the origin, which covers all restored data. It is missing if
+    /// the state was not restored, or if an earlier version has restored it.
     pub fn read_origin_content(snapshot: &Snapshot) -> Result<Option<u64>, FatalError> {
         system_rows::read_number(snapshot, system_rows::ORIGIN_CONTENT)
     }
@@ -47,7 +49,8 @@ impl AppliedState {
         Ok(snapshot.read_system(system_rows::AUTH_ENABLED)?.is_some())
     }
 
-    /// Reads the values of [`crate::StateMachine::raft_history`].
+    /// Reads raft's description of the state's history, in two parts: the earlier one, which
+    /// changes rarely, and the current one (see [`crate::StateMachine::raft_history`]).
     pub fn read_history(snapshot: &Snapshot) -> Result<[Option<Vec<u8>>; 2], FatalError> {
         Ok([
             snapshot.read_system(system_rows::RAFT_HISTORY)?,

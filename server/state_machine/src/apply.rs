@@ -1,9 +1,11 @@
 //! Applies entries of the raft log. The `raft` crate calls [`StateMachine::apply`] for each
-//! committed entry. The commands of the entry are executed in order, each after its admission
-//! checks, by the submodule for its kind.
+//! committed entry. The commands of the entry are executed in order, by the submodule for their
+//! kind. Before that, each must pass the *admission checks*, which test alarms and permissions.
+//! These are not the check of the quotas before a proposal.
 //!
-//! Every command has an outcome, unless the member stops with a [`FatalError`]. A rejected command
-//! has changed nothing. The new state does not depend on whether a client waits for the responses.
+//! Every command has an outcome, which is its response or the reason for its rejection, unless the
+//! member stops with a [`FatalError`]. A rejected command has changed nothing. The new state does
+//! not depend on whether a client waits for the responses.
 
 mod admission;
 mod alarm;
@@ -142,7 +144,7 @@ impl StateMachine {
         }
     }
 
-    /// Returns the result of a command that has not changed the revision.
+    /// Returns the result of a command that has not changed the store's revision.
     fn respond(&self, response: Response) -> AppliedCommand {
         AppliedCommand {
             revision: self.store.revision(),

@@ -4,7 +4,7 @@
 //!
 //! Events are in the order of the log, and the state that they describe is already visible. If the
 //! reader is too slow, the queue is cleared, and the reader is notified that it must read the
-//! [`crate::StateView`] instead.
+//! current tables from the [`crate::StateView`] instead.
 
 use std::sync::Arc;
 

@@ -1,10 +1,13 @@
 //! The state of authentication: users, roles and their permissions (etcd: `server/auth/store.go`).
 //! Commands of the log change it in `apply/auth.rs`, and every request is checked against it.
 //!
-//! The state depends only on the log. A change creates a new [`Auth`] with a higher revision, and
-//! existing references to the old one stay valid. The two share all users and roles that are equal,
-//! so a change takes O(log n). The permissions of a user are computed at its first request after a
-//! change.
+//! The state depends only on the log. A change creates a new [`Auth`] with a higher *auth
+//! revision*, and existing references to the old one stay valid. The two share all users and roles
+//! that are equal, so a change takes O(log n). The permissions of a user are computed at its first
+//! request after a change.
+//!
+//! A `Caller` is the user of a request, together with the auth revision at which it was
+//! authenticated.
 
 mod permission;
 mod range_permissions;
@@ -168,6 +171,7 @@ impl Auth {
             return Ok(None);
         }
 
+        // The auth revision 0 means that the client has not authenticated.
         let caller = caller.filter(|caller| caller.auth_revision != 0);
         let caller = caller.ok_or(Error::UserEmpty)?;
         if caller.auth_revision < self.revision {

@@ -2,8 +2,8 @@
 //! uses yet: members, alarms, leases, users and roles. Backups, restores and the conversion from
 //! and to etcd's database format use these functions. The crate `mvcc` does the same for the keys.
 //!
-//! The functions named `put_…` add system rows to a batch for the engine. A state machine can start
-//! with the imported state.
+//! The functions named `put_…` add rows of the keyspace `System` to a batch for the engine. A state
+//! machine can start with the imported state.
 
 use std::ops::ControlFlow;
 
@@ -98,8 +98,8 @@ impl AuthState {
         self.users
             .retain(|(user_name, _)| user_name != name.as_bytes());
         self.users.push(row);
-        // The sum must not wrap around. A revision that is too great is rejected when the state is
-        // loaded.
+        // Like every change of users, this raises the auth revision. The sum must not wrap around.
+        // A revision that is too great is rejected when the state is loaded.
         self.revision = self.revision.saturating_add(1);
     }
 
@@ -168,7 +168,8 @@ pub fn delete_alarm(batch: &mut Batch, alarm: &AlarmMember) {
     batch.delete(Keyspace::System, &name);
 }
 
-/// Adds the first [history](crate::StateMachine::raft_history) of a state to a batch.
+/// Adds raft's description of the [history](crate::StateMachine::raft_history) with which a state
+/// begins to a batch.
 pub fn put_raft_history(batch: &mut Batch, history: &[u8]) {
     batch.put(Keyspace::System, system_rows::RAFT_HISTORY, history);
 }

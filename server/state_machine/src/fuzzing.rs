@@ -112,7 +112,8 @@ fn rows() -> Vec<Vec<u8>> {
     parts
 }
 
-/// Waits until the engine contains the revision of the finished compaction.
+/// Waits for the end of the compaction among the commands, so that the engine also has the row with
+/// its revision.
 fn finish_compaction(engine: &Arc<dyn Engine>) {
     let machine = open(engine).expect("a state machine can load what it has stored");
     let store = machine.store();
@@ -187,7 +188,7 @@ fn recreate(put: PutRequest) -> TxnRequest {
         ..delete_range("a", "z")
     };
     let nested = txn([], [put.op()], []);
-    // The key exists, so the comparison fails.
+    // The comparison requires that the key does not exist. It fails, so the second branch runs.
     txn(
         [unchanged_since("key", 0)],
         [],

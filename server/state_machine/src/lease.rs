@@ -3,8 +3,9 @@
 //! A checkpoint records the remaining TTL of a lease, so that a new leader does not start with the
 //! full one.
 //!
-//! The table depends only on the log. Leases and keys are listed in ascending order, even if they
-//! are read in steps. The leader decides when a lease expires, so there is no clock here.
+//! The table depends only on the log. Leases and keys are listed in ascending order, so a reader
+//! can list them in several steps. The leader decides when a lease expires, so there is no clock
+//! here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -48,8 +48,9 @@ impl Members {
         self.origin
     }
 
-    /// Returns the checksum of all restored data, of which [`Self::origin`] covers only a part. It
-    /// is missing if the cluster was not restored, or if an earlier version has restored it.
+    /// Returns a second checksum of the restored data. It covers all of it, whereas
+    /// [`Self::origin`] covers only the newest part. It is missing if the cluster was not restored,
+    /// or if an earlier version has restored it.
     pub fn origin_content(&self) -> Option<u64> {
         self.origin_content
     }
@@ -126,6 +127,7 @@ pub(crate) fn is_version(text: &str) -> bool {
     let release = text.split('+').next().unwrap_or(text);
     let numbers = release.split('-').next().unwrap_or(release);
     let mut parts = numbers.split('.');
+    // `number` takes the next part, and checks that it is a number without a sign.
     let mut number = || matches!(parts.next(), Some(part) if part.bytes().all(|b| b.is_ascii_digit()) && part.parse::<i64>().is_ok());
     number() && number() && number() && parts.next().is_none()
 }

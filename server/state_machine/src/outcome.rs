@@ -43,7 +43,7 @@ pub enum Response {
     /// The response of a compaction. Reads below its revision already fail, but the old revisions
     /// are removed later.
     Compaction {
-        /// Reports when the disk space is released.
+        /// Reports when the old revisions are removed.
         done: CompactionHandle,
     },
     LeaseGrant {
@@ -66,7 +66,7 @@ pub enum Response {
     Empty,
 }
 
-/// Reports when a compaction has released its disk space.
+/// Reports when a compaction has removed the old revisions from the store.
 #[derive(Clone)]
 pub struct CompactionHandle {
     pub(crate) store: Store,
@@ -82,8 +82,8 @@ impl CompactionHandle {
         self.store.compaction_done(self.revision)
     }
 
-    /// Calls `done` on a thread of the store when the disk space is released; immediately if it
-    /// already is.
+    /// Calls `done` on a thread of the store when the old revisions are removed. It is called
+    /// immediately if they already are, or if the store is already stopped.
     pub fn on_done(&self, done: Box<dyn FnOnce() + Send>) {
         self.store.on_compacted(self.revision, done);
     }

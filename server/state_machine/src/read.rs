@@ -56,7 +56,7 @@ pub fn read_txn(store: &Store, request: &TxnRequest) -> Result<Outcome, FatalErr
                 return Ok(Ok(applied));
             }
             // A compaction has passed the revision of this attempt, so the next one reads a newer
-            // revision.
+            // revision. Nothing keeps compactions from passing it between two reads.
             Err(ApplyError::Rejected(_)) if is_compacted(&pinned) && attempts.next().is_some() => {}
             Err(ApplyError::Rejected(error)) => return Ok(Err(error)),
             Err(ApplyError::Fatal(fatal_error)) => return Err(fatal_error),
@@ -102,6 +102,8 @@ impl StoreAtRevision<'_> {
             }
             self.ranges.update(|ranges| ranges + 1);
             let mut page = self.store.range(&query)?;
+            // The header reports the transaction's revision, although the store may have a newer
+            // one by now.
             page.revision = self.revision;
             txn_response::encode_range(&mut body, &page);
         }

@@ -2,8 +2,9 @@
 //! progress in the log. `apply.rs` adds the execution of commands.
 //!
 //! Keys live in the store. Leases, alarms, users and members live in tables in memory, and every
-//! change of them is also written to the store's system rows, from which they are loaded at a
-//! start.
+//! change of them is also written to the store's *system rows* (its keyspace `System`), from which
+//! they are loaded at a start. Such a change also creates an `ApplyEvent` for the node's background
+//! tasks. The events in this file are those, not the events of watches.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,7 +44,8 @@ pub struct StateMachine {
     pub(crate) writer: Writer,
     pub(crate) tables: Arc<StateTables>,
     pub(crate) admission: AdmissionState,
-    /// The selected branches of the current transaction. The vector is reused to avoid allocations.
+    /// The selected branches of the current transaction and its nested ones; `true` stands for
+    /// `success`. The vector is reused to avoid allocations.
     pub(crate) path: Vec<bool>,
     /// The events that [`StateMachine::publish_events`] has not moved to `events` yet.
     pub(crate) unpublished: Vec<ApplyEvent>,
@@ -82,8 +84,9 @@ impl StateMachine {
         Ok(machine)
     }
 
-    /// Replaces the store, for example by a snapshot from the leader. All existing [`StateView`]s
-    /// and [`ApplyEvents`] stay valid and use the new state. Pending events count as lost.
+    /// Replaces the store, for example by a snapshot from the leader, and clears an earlier fatal
+    /// error. All existing [`StateView`]s and [`ApplyEvents`] stay valid and use the new state. The
+    /// queued events are dropped, and their reader is told to read the tables again.
     ///
     /// # Errors
     /// Fails if the store cannot be read or belongs to another cluster. The member must stop then.
@@ -155,13 +158,15 @@ impl StateMachine {
 
     /// Stores raft's description of the member's history together with the next entry, without
     /// interpreting it. It has two parts: `current` changes with each entry, while `earlier`
-    /// changes rarely and is only passed then.
+    /// changes rarely and is `None` if it is unchanged.
     pub fn set_raft_history(&mut self, earlier: Option<&[u8]>, current: &[u8]) {
         if let Some(earlier) = earlier {
             let mut txn = self.writer.begin();
             txn.put_system(system_rows::RAFT_HISTORY, earlier);
             txn.commit();
         }
+        // Unlike with `put_system`, the engine gets only the last value if several entries are
+        // written together.
         self.writer
             .set_running_row(system_rows::RAFT_HISTORY_CURRENT, current);
     }
@@ -215,6 +220,7 @@ impl StateMachine {
         for id in next.removed.difference(&previous.removed) {
             txn.put_system(&system_rows::name_of_id(system_rows::REMOVED, *id), &[]);
         }
+        // An id leaves the removed ones only if that member is forced to form a new cluster.
         for id in previous.removed.difference(&next.removed) {
             txn.delete_system(&system_rows::name_of_id(system_rows::REMOVED, *id));
         }
@@ -335,7 +341,8 @@ impl StateMachine {
     }
 }
 
-/// What the admission checks need to know for each command, copied from the tables so that they
+/// What the checks before each command need to know: whether the alarms CORRUPT and NOSPACE are
+/// active, and whether authentication is enabled. It is copied from the tables, so that the checks
 /// need no lock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct AdmissionState {

@@ -20,10 +20,12 @@
 //! | `auth/user/` name | encoded `authpb.User`, as in etcd | while the user exists |
 //! | `auth/role/` name | encoded `authpb.Role`, as in etcd | while the role exists |
 //!
-//! Earlier versions restore without writing `origin/content`.
+//! `origin` covers only the newest part of the restored data, and `origin/content` all of it.
+//! Earlier versions of MetaStore did not write `origin/content` at a restore.
 //!
-//! Numbers in names are big-endian: 8 bytes for ids, 4 for the kind of an alarm. The applied
-//! position is passed to mvcc, which stores it in a separate row: term, then index (u64 BE each).
+//! Numbers in names are big-endian: 8 bytes for ids, 4 for the kind of an alarm. The position of
+//! the last applied log entry is passed to the store, which keeps it in a row of its own: term,
+//! then index (u64 BE each).
 
 use std::ops::ControlFlow;
 

@@ -30,6 +30,7 @@ pub(crate) fn encode_succeeded(out: &mut Vec<u8>, succeeded: bool) {
 
 /// Encodes the response of a range. The tags 0x18 and 0x20 are those of `more` and `count`.
 pub(crate) fn encode_range(out: &mut Vec<u8>, page: &RangeResult) {
+    // `more` needs two bytes, its tag and its value, and is omitted if it is false.
     let more = if page.more { 2 } else { 0 };
     let len = header_len(page.revision) + page.kvs.len() + more + number_len(page.count);
     begin_response_op(out, RANGE, len);
@@ -42,6 +43,7 @@ pub(crate) fn encode_range(out: &mut Vec<u8>, page: &RangeResult) {
 }
 
 /// Encodes the response of a put. `prev` is the encoded key-value that it replaced, if requested.
+/// The tag 0x12 is that of `prev_kv`.
 pub(crate) fn encode_put(out: &mut Vec<u8>, revision: i64, prev: Option<&[u8]>) {
     let prev_len = prev.map_or(0, |prev| {
         1 + encoded_len_varint(prev.len() as u64) + prev.len()
@@ -56,7 +58,7 @@ pub(crate) fn encode_put(out: &mut Vec<u8>, revision: i64, prev: Option<&[u8]>) 
 }
 
 /// Encodes the response of a range deletion. `prev_kvs` contains field 3 of `DeleteRangeResponse`
-/// in several buffers.
+/// in several buffers. The tag 0x10 is that of `deleted`.
 pub(crate) fn encode_delete_range(
     out: &mut Vec<u8>,
     revision: i64,

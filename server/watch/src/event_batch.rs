@@ -1,14 +1,15 @@
 //! The batch of a watch stream: a bounded number of commits, whose changes are assigned to the
 //! stream's watches and are then delivered watch by watch. A commit is all changes of one revision.
+//! The watches of a stream that have the same range form a *watcher set*, and share that work.
 //!
 //! The stream builds a batch with [`EventBatch::begin`], [`EventBatch::match_commit`] and
 //! [`EventBatch::seal`]. It then creates the events of each [`EventBatch::next_watch`] when its
 //! client asks for a response. Each watch is delivered once, with all of its events in the batch.
 //!
-//! The batch stores only the positions of changes. As long as the commits are in the *ring*, the
-//! cache that all streams share, it holds no reference to them, so a stream that is not read uses
-//! no memory for them. It keeps finished event lists only for the watcher set that is being
-//! delivered.
+//! The batch stores only the positions of changes. If its commits come from the *ring*, the cache
+//! that all streams share, it holds no reference to them. So a stream that is not read uses no
+//! memory for them, but the ring may have evicted them by the time it is read. The batch keeps
+//! finished event lists only for the watcher set that is being delivered.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -29,7 +30,7 @@ pub(crate) const MAX_REUSED_CAPACITY: usize = 64;
 pub(crate) struct WatcherSet {
     pub(crate) watches: Vec<WatchKey>,
     /// The position of this set in the order in which the stream has created its sets, starting
-    /// at 1.
+    /// at 1. It shows whether a read that was limited to the stream's ranges has covered this set.
     pub(crate) number: u64,
     /// The changes of the current batch for these watches.
     changes: Vec<ChangeRef>,
@@ -86,7 +87,7 @@ pub(crate) struct EventBatch {
     spare: Vec<Vec<ChangeRef>>,
     /// The watches that are not delivered yet. Those of one watcher set are adjacent.
     ready: VecDeque<NextWatch>,
-    /// After a watch has received its part, it has all events up to this revision.
+    /// After a watch has received its events of this batch, it has all events up to this revision.
     last_revision: i64,
     /// The number of changes in the batch, counted once for each watcher set that they match.
     change_refs: usize,
@@ -94,18 +95,19 @@ pub(crate) struct EventBatch {
     shared: SharedEventLists,
 }
 
-/// The event lists that were created from the changes `list`, for reuse by the other watches of the
-/// same set.
+/// The event lists that were created from the changes at index `list` of `EventBatch::lists`, for
+/// reuse by the other watches of the same set.
 #[derive(Debug, Default)]
 struct SharedEventLists {
     list: u32,
-    /// One element for each [`Watch::event_list_variant`]. It is `None` if the list was not created
-    /// yet, and `Some(None)` if the filters exclude all events.
+    /// One element for each combination of filters and `prev_kv` ([`Watch::event_list_variant`]).
+    /// It is `None` if the list was not created yet, and `Some(None)` if the filters exclude all
+    /// events.
     event_lists: [Option<Option<EventList>>; EVENT_LIST_VARIANTS],
 }
 
 impl EventBatch {
-    /// Returns the revision up to which a watch has all events after it has received its part.
+    /// Returns the revision up to which a watch has all events after it has received this batch.
     pub(crate) fn last_revision(&self) -> i64 {
         self.last_revision
     }
@@ -200,7 +202,8 @@ impl EventBatch {
         events
     }
 
-    /// Keeps a pin until the sealed batch is delivered. A batch without watches drops it at once.
+    /// Keeps a pin, which delays compactions, until the sealed batch is delivered. A batch without
+    /// watches drops it at once.
     pub(crate) fn keep_pin(&mut self, pin: Option<CommitPin>) {
         self.pin = pin.filter(|_| !self.ready.is_empty());
     }
@@ -238,6 +241,8 @@ impl EventBatch {
         ready: NextWatch,
         watch: &Watch,
     ) -> Option<Option<EventList>> {
+        // The lists may be those of another set. And a watch that starts after the set's first
+        // change must not receive the whole list.
         if self.shared.list != ready.list || self.first_revision(ready) < ready.from {
             return None;
         }

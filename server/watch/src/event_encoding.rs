@@ -94,6 +94,7 @@ impl EventList {
         let mut pieces = Vec::new();
         let mut small = Vec::new();
         for item in self.items() {
+            // `small` collects the bytes between two large key-values.
             item.encode_with(&mut small, |small, value| {
                 if value.len() < MIN_SHARED_BYTES {
                     return small.extend_from_slice(value);

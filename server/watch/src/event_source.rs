@@ -1,8 +1,9 @@
 //! The interface through which watches read the store, and the types in which they get its changes.
 //! In a member, the only [`EventSource`] is `mvcc::Store`; tests have their own.
 //!
-//! A [`Commit`] is all changes of one revision. Commits are complete, come in the order of their
-//! revisions, and are shared by all streams. In the names of this module, "history" means a
+//! A [`Commit`] is all changes of one revision; it is unrelated to the commit of a raft entry.
+//! Commits come in the order of their revisions, and are shared by all streams. They are complete,
+//! unless the caller has asked only for some ranges. In the names of this module, "history" means a
 //! sequence of earlier commits.
 
 use std::fmt;
@@ -62,8 +63,8 @@ pub(crate) enum HistoryError {
     Failed(String),
 }
 
-/// Delays the removal of compacted commits until it is dropped, or until the compaction has waited
-/// long enough.
+/// Delays the removal of compacted commits until it is dropped, or until the compaction's timeout
+/// for such pins has passed.
 pub(crate) type CommitPin = Arc<dyn fmt::Debug + Send + Sync>;
 
 /// The functions of the store that watches need.
@@ -74,7 +75,8 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     /// Returns commits from revision `from` on: at least one, if it exists.
     fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError>;
     /// Returns commits from revision `from` on that contain only the changes in some ranges.
-    /// Returns `None` if the caller must use [`EventSource::history`] instead.
+    /// Returns `None` if that is impossible or too expensive, so that the caller must use
+    /// [`EventSource::history`] instead.
     fn key_history(
         &self,
         ranges: &[KeyRange],
@@ -89,7 +91,7 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     fn pin(&self, from: i64) -> CommitPin;
     /// Returns the encoded key-value that was written at a revision.
     fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, HistoryError>;
-    /// Returns whether reads never wait for a disk.
+    /// Returns whether reads never wait for a disk, so that they need no thread for blocking work.
     fn is_in_memory(&self) -> bool;
 }
 
@@ -126,7 +128,8 @@ impl Change {
         }
     }
 
-    /// Loads the previous key-value, so that `prev` returns it. Can wait for a disk.
+    /// Loads the previous key-value, so that `prev` returns it. If it was compacted, the event has
+    /// none. Can wait for a disk.
     pub(crate) fn load_prev_kv(&self, source: &dyn EventSource) -> Result<(), HistoryError> {
         if let (PrevKv::Stored(revision), None) = (&self.prev, self.loaded_prev.get()) {
             let kv = match source.kv_at(*revision) {

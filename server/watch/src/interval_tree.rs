@@ -1,9 +1,10 @@
-//! An ordered set of key ranges that can find all ranges that contain a key. A `WatcherGroup` uses
-//! it to find the watches for each changed key.
+//! An ordered set of key ranges that can find all ranges that contain a key. For each changed key,
+//! the dispatcher of watches uses it to find the streams concerned, and each stream to find its
+//! watches.
 //!
 //! It is a balanced (AVL) tree, ordered by start and end. Each node knows the furthest end in its
 //! subtree, so a search can skip subtrees that end before the key. `insert`, `remove` and `find`
-//! take O(log n), and `stab` takes O(log n) for each range in its result.
+//! take O(log n). `stab`, the search for a key, takes O(log n) for each range in its result.
 //!
 //! Nodes are stored in a vector and refer to each other by index. The private functions that change
 //! a subtree take the index of its root, and return the index of its new root.
@@ -86,6 +87,7 @@ impl IntervalTree {
         let mut removed = NONE;
         self.root = self.remove_below(self.root, from, to, &mut removed);
         if removed != NONE {
+            // The keys are released, because the node stays in the vector until it is used again.
             let node = &mut self.nodes[removed as usize];
             node.from = Arc::default();
             node.to = None;
@@ -120,6 +122,7 @@ impl IntervalTree {
                 return;
             }
             self.stab_below(node.left, key, visit);
+            // The ranges of the right subtree start even later.
             if &*node.from > key {
                 return;
             }

@@ -1,10 +1,10 @@
-//! Decides which watch streams may send larger responses while they are behind. Large batches of
-//! events help a stream to catch up, but need memory, so a stream asks for a permit before each
-//! one.
+//! Decides which watch streams may send larger responses as long as they are behind. Large batches
+//! of events help a stream to catch up, but need memory, so a stream asks for a permit before each
+//! one. These permits are unrelated to those of writes.
 //!
-//! A limited number of streams have a permit. A stream whose client has stopped reading loses its
-//! permit when another one needs it, and keeps only the batch that it already has. The number of
-//! such idle streams is limited, too.
+//! A limited number of streams have a permit. A stream whose client has stopped reading is *idle*:
+//! it no longer counts towards that limit, but still has the large batch that it got last. So the
+//! number of all streams with a large batch is limited, too.
 
 use std::time::Duration;
 
@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use crate::registry::StreamId;
 
-/// Time without a new batch after which a stream can lose its permit. A busy kube-apiserver needs a
-/// tenth of a second for a response.
+/// Time without a new batch after which a stream counts as idle. It is longer than the tenth of a
+/// second that a busy kube-apiserver needs for a response.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum number of streams with a large batch, including idle ones, as a multiple of the number
 /// of permits.

@@ -1,8 +1,8 @@
 //! Watches, which deliver the changes of the store to clients as events.
 //!
-//! A member has one [`WatchableStore`]. Its *dispatcher* follows the store's commits, and tells
-//! each stream which revisions concern it. The API creates a [`WatchStream`] for each call of
-//! `Watch`, and polls it for responses.
+//! A member has one [`WatchableStore`]. Its *dispatcher* follows the store's *commits*, each of
+//! which is all changes of one revision, and tells each stream which revisions concern it. The API
+//! creates a [`WatchStream`] for each call of `Watch`, and polls it for responses.
 //!
 //! Each watch receives all events of its range exactly once and in order, with the semantics of
 //! etcd. A client that does not read never blocks others. This crate does not depend on raft or

@@ -9,16 +9,17 @@ const RESPONSE_OVERHEAD: usize = 64;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Options {
-    /// Maximum size of the ring, which caches the newest commits for all streams. Its key-values
-    /// share their memory with the store's recent events.
+    /// Maximum size of the ring, which caches the newest commits for all streams. A commit is all
+    /// changes of one revision. The ring shares the memory of its key-values with the store, which
+    /// keeps its newest events too.
     pub(crate) ring_bytes: usize,
     /// Maximum number of streams that read from the store at the same time. Others wait.
     pub(crate) history_readers: usize,
     /// Maximum number of streams that are behind and get larger responses to catch up. Others get
     /// the usual size.
     pub(crate) large_batch_streams: usize,
-    /// A commit with more events than this, usually a deletion of many keys, is matched with the
-    /// watches in parts and is not cached. Each stream reads only the events that it needs.
+    /// A commit with more events than this, usually a deletion of many keys, is compared with the
+    /// watched ranges in parts, and is not cached. Each stream reads only the events that it needs.
     pub(crate) commit_events: usize,
 }
 
@@ -35,8 +36,8 @@ impl Default for Options {
 
 #[derive(Debug, Clone)]
 pub struct StreamOptions {
-    /// Size at which a response is sent, unless the stream is behind. A revision with more events
-    /// is not split.
+    /// Size of the events at which a response is complete. A stream that is behind may exceed it.
+    /// So does a single revision with more events, because it is not split.
     pub response_bytes: usize,
     /// Size from which a response is split into fragments, if the watch allows it: etcd's
     /// `--max-request-bytes` plus 512 KiB.

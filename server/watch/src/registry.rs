@@ -1,9 +1,13 @@
-//! The dispatcher's list of streams and of the ranges that they watch. The dispatcher matches each
-//! new commit against these ranges, which *marks* its revision for the streams concerned. It then
-//! delivers the marks to the queues of these streams, and wakes them.
+//! The dispatcher's list of watch streams and of the ranges that they watch. The dispatcher is the
+//! one task of a member that follows the store's *commits*; a commit is all changes of one
+//! revision. It *matches* each new commit against these ranges, which *marks* its revision for the
+//! streams concerned. It then delivers the marks to the queues of these streams, and wakes them.
 //!
 //! Each change is matched once, independent of the number of streams and watches. A stream is
 //! notified once of each revision, and assigns the changes to its watches itself.
+//!
+//! A commit is *large* if it has too many changes to be read at once, usually after a deletion of
+//! many keys. It is matched in parts and is not cached, so the streams read it from the store.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -26,12 +30,12 @@ pub(crate) struct Registry {
     /// The streams with marks that are not delivered to their queue yet.
     marked_streams: Vec<StreamId>,
     /// The queues of the streams that must be woken when a certain revision is matched, even if it
-    /// has no change for them.
+    /// has no change for them. They wait to send a progress notification.
     waiting: Vec<(i64, Arc<RevisionQueue>)>,
-    /// The revision of a large commit of which only some changes are matched.
+    /// The revision of a large commit of which only some parts are matched so far.
     partial: Option<i64>,
-    /// Keeps a compaction from removing the commits that are not matched yet, and their previous
-    /// key-values. `None` if there are no watches.
+    /// A pin that keeps a compaction from removing the commits that are not matched yet, and their
+    /// previous key-values. `None` if there are no watches.
     pub(crate) unmatched: Option<CommitPin>,
 }
 
@@ -132,7 +136,9 @@ impl Registry {
         self.match_changes(revision, changes);
     }
 
-    /// Drops the marks of a large commit whose matching is given up.
+    /// Drops the marks of a large commit whose matching is given up, because a part could not be
+    /// read, or because no watch was left. That revision is never matched again, so
+    /// `StreamSet::marked` needs no reset.
     pub(crate) fn discard_partial(&mut self) {
         if self.partial.take().is_some() {
             for id in self.marked_streams.drain(..) {
@@ -167,6 +173,8 @@ impl Registry {
 
     /// Moves the marks to the queues, and adds the streams to wake to `wakers`. The queues also get
     /// the pin, because a stream reads a large commit and previous key-values from the store later.
+    /// A queue keeps the pin of a large commit even if its stream falls behind, and so needs
+    /// `is_large`.
     pub(crate) fn deliver(&mut self, wakers: &mut Vec<Waker>) {
         let pin = self.unmatched.as_ref();
         let is_large = self.partial.take().is_some();
@@ -179,8 +187,9 @@ impl Registry {
         }
     }
 
-    /// Adds revisions that could not be matched to all queues, so that each stream searches them
-    /// itself.
+    /// Adds revisions to all queues that the dispatcher could not read, because they were compacted
+    /// or the store has failed. Each stream then searches them itself, and so gets the error for
+    /// its own watches.
     pub(crate) fn deliver_unmatched(&mut self, span: RevisionSpan, wakers: &mut Vec<Waker>) {
         for entry in self.streams.iter().flatten() {
             wakers.extend(entry.queue.mark_unmatched(span));
@@ -203,7 +212,8 @@ impl Registry {
         });
     }
 
-    /// Returns the first key of each watched range, with the number of streams that watch it.
+    /// Returns the first key of each watched range, with the number of streams that watch it, for
+    /// usage reports.
     pub(crate) fn watched_keys(&self) -> impl Iterator<Item = (Arc<[u8]>, usize)> {
         let sets = self.group.iter();
         sets.map(|(range, set)| (range.from.clone(), set.streams.len()))

@@ -18,7 +18,8 @@ pub struct Created {
 /// [`crate::WatchStream::revision`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CreateError {
-    /// The start revision is negative.
+    /// The start revision is negative. A start revision that is really compacted does create a
+    /// watch, which then ends with `WatchResponse::Compacted`.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     Compacted,
     #[error("mvcc: watcher range is empty")]

@@ -1,13 +1,15 @@
-//! The queue between the dispatcher and one watch stream. The dispatcher adds the revisions that
-//! have events for the stream, which are called *marks*, and the stream removes them when its
-//! client reads. The queue contains no events.
+//! The queue between the dispatcher and one watch stream. The dispatcher follows the store's
+//! *commits*; a commit is all changes of one revision. It adds the revisions that have events for
+//! the stream, which are called *marks*, and the stream removes them when its client reads. The
+//! queue contains no events.
 //!
 //! Its size is bounded, even if the stream is not read. When it is full, further revisions are
 //! *unlisted*: only their range is stored, and the stream later searches that whole range.
 //!
-//! The queue also holds pins, which delay compactions. A large commit is pinned until the stream
-//! has read it, because it is not cached. Other commits are pinned only for their previous
-//! key-values, and only while the stream keeps up.
+//! The queue also holds pins, which delay compactions. A *large* commit, which has too many changes
+//! for the dispatcher's cache, is pinned until the stream has read it from the store. The other,
+//! *small* commits are pinned only if a watch needs their previous key-values, and only as long as
+//! the queue has not overflowed.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -19,8 +21,8 @@ use crate::event_source::CommitPin;
 
 /// Maximum number of marks in a queue, and of pins.
 pub(crate) const MAX_MARKS: usize = 256;
-/// When the queue has this number of pins, further small commits share the newest one. So a stream
-/// that is not read delays at most two compactions.
+/// When the queue has this number of pins, further small commits share the newest one. A compaction
+/// waits for each pin only once, so a stream that is not read delays at most two compactions.
 const MAX_SMALL_PINS: usize = 2;
 
 /// Shared by the dispatcher, which adds revisions, and one stream, which removes them.
@@ -34,7 +36,7 @@ pub(crate) struct RevisionQueue {
 #[derive(Debug, Default)]
 pub(crate) struct StreamCounters {
     pub(crate) watchers: AtomicI64,
-    /// The number of synced watches.
+    /// The number of synced watches, which have caught up and get their revisions from this queue.
     pub(crate) live: AtomicI64,
     pub(crate) unsynced: AtomicI64,
     /// The number of delivered events.
@@ -125,8 +127,8 @@ impl RevisionQueue {
         state.waker.take()
     }
 
-    /// Adds revisions that were not matched, all greater than the previous ones. Returns the waker
-    /// to call.
+    /// Adds revisions that the dispatcher could not compare with the watched ranges, as unlisted
+    /// ones. They are all greater than the previous revisions. Returns the waker to call.
     pub(crate) fn mark_unmatched(&self, span: RevisionSpan) -> Option<Waker> {
         let mut state = self.state.lock();
         match &mut state.unlisted {
@@ -136,7 +138,8 @@ impl RevisionQueue {
         state.waker.take()
     }
 
-    /// Returns the waker without adding revisions.
+    /// Takes the waker without adding revisions. The stream must register again to be woken next
+    /// time.
     pub(crate) fn waker(&self) -> Option<Waker> {
         self.state.lock().waker.take()
     }
@@ -177,7 +180,7 @@ impl RevisionQueue {
         state.next()
     }
 
-    /// Exchanges all listed revisions for an empty list.
+    /// Moves all listed revisions to `empty`, whose memory the queue keeps in exchange.
     pub(crate) fn take_marks(&self, empty: &mut VecDeque<i64>) {
         debug_assert!(
             empty.is_empty(),
@@ -186,9 +189,9 @@ impl RevisionQueue {
         std::mem::swap(&mut self.state.lock().marks, empty);
     }
 
-    /// Replaces the whole content of the queue by one unlisted range that starts at `first`.
-    /// `pending` has the marks that the stream has already taken; they are included in the range,
-    /// and removed.
+    /// Replaces the whole content of the queue by one unlisted range that starts at `first`. The
+    /// stream does this if the commit of a mark is not in the dispatcher's cache. `pending` has the
+    /// marks that the stream has already taken; they are included in the range, and removed.
     pub(crate) fn collapse_to_span(&self, first: i64, pending: &mut VecDeque<i64>) -> RevisionSpan {
         let mut state = self.state.lock();
         let listed = state.marks.back().or(pending.back()).copied();

@@ -1,6 +1,6 @@
-//! The ring: the cache of the newest commits, which all watch streams share. The dispatcher appends
-//! each commit that it has matched, and a stream that keeps up reads its events from here instead
-//! of the store.
+//! The ring: the cache of the newest commits, which all watch streams share. A commit is all
+//! changes of one revision. The dispatcher appends each commit after it has compared it with the
+//! watched ranges, and a stream that keeps up reads its events from here instead of the store.
 //!
 //! The ring contains consecutive revisions up to a maximum size, and at least the newest one. A
 //! commit with too many events is not cached, and only occupies its position.

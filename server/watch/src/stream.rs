@@ -4,14 +4,15 @@
 //!
 //! A watch receives all events of its range exactly once and in order. A revision is never split,
 //! except into fragments. Nothing is read before the client needs it, so a client that does not
-//! read never blocks others, and has at most one bounded response in memory. A watch is only a
-//! position: it has no queue of events.
+//! read never blocks others, and has at most one bounded response in memory. A watch has no queue
+//! of events; it only knows the revision that it has reached.
 //!
 //! A watch is synced or unsynced. The synced watches of a stream advance together: the member's
 //! *dispatcher* lists the revisions with events for the stream, and the stream assigns their
-//! changes to the watches. An unsynced watch reads commits from its own position until it has
-//! caught up. It reads them from the store, or from the *ring*, the dispatcher's cache of the
-//! newest commits.
+//! changes to the watches. An unsynced watch reads *commits*, the changes of one revision each,
+//! from its own position until it has caught up. It reads them from the store, or from the *ring*,
+//! the dispatcher's cache of the newest commits. A *batch* is the bounded number of commits that
+//! the stream has read and is delivering.
 
 mod batching;
 mod cache_progress;
@@ -58,7 +59,7 @@ pub struct WatchStream {
     sets_created: u64,
     /// Revisions from the queue that are not in a batch yet.
     pending_revisions: VecDeque<i64>,
-    /// The synced watches have received all events up to this revision.
+    /// The batches of the synced watches have covered all revisions up to this one.
     consumed: i64,
     /// The unsynced watches in the order in which they are served. It can contain watches that are
     /// no longer unsynced.
@@ -72,6 +73,7 @@ pub struct WatchStream {
     /// Whether the stream has got a permit for large batches, because the client is behind.
     has_large_batches: bool,
     /// Whether few of the commits in the last batch of the unsynced watches had changes for them.
+    /// They then look up only their own changes in the store.
     is_sparse: bool,
     /// The rest of a response that is being sent in fragments.
     fragments: Option<Fragments>,
@@ -175,7 +177,8 @@ impl WatchStream {
             self.progress.start_ticker();
         }
 
-        // A stream counts as a watch cache of kube-apiserver only while it has a single watch.
+        // A stream gets the early progress notifications for a watch cache of kube-apiserver only
+        // as long as it has a single watch.
         self.progress.cache = None;
         self.progress.record_sent_revision(revision);
         self.update_counters();
@@ -200,7 +203,8 @@ impl WatchStream {
     }
 
     /// Cancels all watches for which `keep` returns false. They have no further responses. `keep`
-    /// receives key and end as in a create request.
+    /// receives key and end as in a create request. The API calls this after permissions have
+    /// changed.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) -> Vec<Cancelled> {
         let active = self
             .watches
@@ -218,8 +222,8 @@ impl WatchStream {
     }
 
     /// Requests a progress notification for all watches. It is sent when they have received all
-    /// events up to the current revision. Pending requests get one notification. Without watches
-    /// there is none.
+    /// events up to the current revision. Several pending requests share one notification. Without
+    /// watches there is none.
     pub fn request_progress(&mut self) {
         if self.watches.synced() + self.watches.unsynced() > 0 {
             self.progress.request(self.core.source.revision());
@@ -281,10 +285,12 @@ impl WatchStream {
     }
 
     /// Registers the task to be woken for new revisions, for the end of a read, and for progress
-    /// that it must report. Returns false if there is already something to do.
+    /// that it must report. Returns true if the task can sleep, and false if there is already
+    /// something to do.
     fn register_waker(&mut self, cx: &mut Context<'_>) -> bool {
         if self.watches.synced() > 0 {
             let next = self.queue.register(cx.waker());
+            // Queued revisions are no work yet if the synced watches wait for a read of the store.
             if next != QueueHead::Nothing && !self.is_synced_waiting {
                 return false;
             }
@@ -342,6 +348,7 @@ impl WatchStream {
         let Some(mode) = self.watches.get(key).map(|watch| watch.mode) else {
             return;
         };
+        // A compacted watch has left its set already.
         if mode != Mode::Compacted {
             self.leave_set(key);
         }

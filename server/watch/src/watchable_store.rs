@@ -8,8 +8,9 @@
 //! through the dispatcher.
 //!
 //! Applying the log costs one atomic load per commit, and one wake-up if there are watches. Each
-//! change is matched once. A compaction does not remove commits that are not matched yet, unless
-//! matching takes too long.
+//! change is matched once. A *pin* keeps compactions from removing the commits that are not matched
+//! yet, unless matching takes too long. A *large* commit has too many changes to be read at once,
+//! and is matched in parts.
 
 mod large_commit;
 
@@ -76,14 +77,15 @@ pub(crate) struct Dispatcher {
     /// This lock is held while commits are matched. If a large commit is being matched in parts, it
     /// contains the position of the next part.
     match_position: Mutex<Option<Revision>>,
-    /// See [`Options::commit_events`].
+    /// The number of changes above which a commit is large; see [`Options::commit_events`].
     pub(crate) commit_events: usize,
     /// The changes of large commits that streams have read, for other streams with the same ranges.
     shared_commits: Arc<SharedCommits>,
     notifier: Arc<CommitNotifier>,
     /// Limits the concurrent reads of the store; see [`Options::history_readers`].
     readers: Arc<Semaphore>,
-    /// See [`Options::large_batch_streams`].
+    /// Limits the streams that get larger responses to catch up; see
+    /// [`Options::large_batch_streams`].
     pub(crate) large_batches: LargeBatchPermits,
     /// Number of events that streams delivered before they were dropped.
     retired_events: AtomicU64,
@@ -112,7 +114,8 @@ impl WatchableStore {
         watchable
     }
 
-    /// Creates the dispatcher without starting its task, so commits are matched only on request.
+    /// Creates the dispatcher without starting its task. Until `start` is called, commits are
+    /// matched only by calls of `match_step`, as tests need it.
     pub(crate) fn with_source(source: Arc<dyn EventSource>, options: Options) -> Self {
         let revision = source.revision();
         let core = Dispatcher {
@@ -180,8 +183,9 @@ impl WatchableStore {
             counts.streams += 1;
             counts.watchers += counters.watchers.load(Ordering::Relaxed);
             counts.slow_watchers += counters.unsynced.load(Ordering::Relaxed);
-            // If the stream's queue has overflowed, its synced watches are slow too. That is
-            // checked here, because the stream does not run while its client does not read.
+            // If the stream's queue has overflowed, the watches that had caught up (`live`) are
+            // slow too. That is checked here, because the stream does not run while its client does
+            // not read.
             if queue.has_unlisted() {
                 counts.slow_watchers += counters.live.load(Ordering::Relaxed);
             }
@@ -255,7 +259,7 @@ impl Dispatcher {
     }
 
     /// Registers a range of a stream. The stream is notified at least of all commits that are not
-    /// matched when this returns.
+    /// matched yet when this returns.
     pub(crate) fn add_range(&self, id: StreamId, range: KeyRange) {
         let mut wakers = Vec::new();
         let mut registry = self.registry.lock();
@@ -308,6 +312,7 @@ impl Dispatcher {
         };
 
         if self.matched() < target {
+            // A large commit is continued, unless it was skipped meanwhile.
             *position = match position.take().filter(|next| next.main == matched + 1) {
                 Some(next) => self.match_part(next, &mut wakers),
                 None => self.match_commits(matched, target, &mut wakers),
@@ -330,6 +335,9 @@ impl Dispatcher {
             revision_events: self.commit_events,
             ..MATCH_BATCH_LIMITS
         };
+        // `Err` has the last revision that cannot be matched. If commits are compacted, those from
+        // the compaction revision on can still be read. After any other failure, all up to `target`
+        // are left to the streams.
         let result = match self.source.history(matched + 1, &limits) {
             Ok(history) if history.through > matched => Ok(history),
             Err(HistoryError::LargeCommit) => {

@@ -1,6 +1,7 @@
 //! Finds the watchers of a key (`watcherGroup` in etcd's `server/storage/mvcc/watcher_group.go`).
-//! All watchers of the same range form a *watcher set*, of the type `S`. The dispatcher has a group
-//! whose sets contain streams, and each stream has one whose sets contain its watches.
+//! All watchers of the same range form a *watcher set*, of the type `S`. Each change is looked up
+//! in two groups. The member's dispatcher has one whose sets contain the streams to wake, and each
+//! stream has one whose sets contain its watches.
 //!
 //! Finding the sets of a key costs one hash lookup for all sets of single keys, and one tree search
 //! for those of ranges.

@@ -20,8 +20,9 @@ pub(crate) struct Watch {
     /// Its index among the watches of the watcher set.
     pub(crate) set_index: u32,
     pub(crate) mode: Mode,
-    /// The first revision that the watch needs. A synced watch does not advance this field, and has
-    /// also received all revisions up to the position of its stream.
+    /// The first revision that the watch needs. This field is not advanced as long as the watch is
+    /// synced: all synced watches share the position of their stream, and this is then only a lower
+    /// bound.
     pub(crate) next: i64,
     /// The revision up to which the client expects no more events. Only assertions read it.
     pub(crate) reported: i64,
@@ -56,9 +57,9 @@ impl Filters {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// The watch has caught up. It advances together with all other synced watches, when the
-    /// dispatcher lists new revisions.
+    /// member's dispatcher tells the stream of new revisions.
     Synced,
-    /// The watch reads older commits until it has caught up.
+    /// The watch reads older revisions until it has caught up.
     Unsynced,
     /// The watch receives nothing, because its next revision is compacted. The id stays in use
     /// until the client cancels the watch.

@@ -1,5 +1,6 @@
 //! The checks that every command of the log must pass before the state machine executes it: active
 //! alarms and missing permissions reject it. All members make these checks with the same result.
+//! They are separate from the admission against the quotas, which only the proposer makes.
 //!
 //! The checks run in the order of [`ADMISSION_CHECKS`], the first error is returned, and a check
 //! changes nothing. The order is that of etcd's appliers `corrupt`, `capped` and `auth`

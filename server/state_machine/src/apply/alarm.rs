@@ -9,7 +9,8 @@ use crate::outcome::ApplyResult;
 use crate::{Response, StateMachine, system_rows};
 
 /// Executes an alarm request. The response lists the alarms that were requested, raised or
-/// disarmed.
+/// disarmed. Raising an alarm that is already active lists it too, whereas disarming one that is
+/// not active lists nothing.
 pub(super) fn apply(machine: &mut StateMachine, request: &AlarmRequest) -> ApplyResult {
     let target = AlarmMember {
         member_id: request.member_id,
@@ -42,6 +43,7 @@ fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> b
         return false;
     }
 
+    // The checks that each command must pass have their own copy of the active alarms.
     machine
         .admission
         .update_from_alarms(&alarms, &machine.tables);
@@ -60,6 +62,7 @@ fn set_alarm(machine: &mut StateMachine, target: &AlarmMember, raise: bool) -> b
     }
     txn.commit();
 
+    // The event tells the node's background tasks about the change.
     machine.unpublished.push(ApplyEvent::AlarmsChanged);
     true
 }

@@ -1,9 +1,11 @@
 //! Applies the commands of the log that change users, roles and permissions (etcd:
-//! `server/auth/store.go`). The admission checks have already verified the caller's permission.
+//! `server/auth/store.go`). The state machine has already verified the caller's permission.
 //!
 //! Each command validates its request, and then builds an [`AuthUpdate`]. That writes the changed
-//! rows in one transaction of the store, and publishes a new immutable [`Auth`] with the next auth
-//! revision. Each change is logged with etcd's message, and never with a password.
+//! rows in one transaction of the store, and publishes a new immutable [`Auth`]. The *auth
+//! revision* counts these changes. A caller carries the one at which it was authenticated, so a
+//! greater one makes its permissions outdated. Each change is logged with etcd's message, and never
+//! with a password.
 
 use std::sync::Arc;
 
@@ -73,6 +75,7 @@ pub(super) fn authenticate(
     if auth.user(&request.user).is_none_or(has_no_password) {
         return Err(Error::AuthenticationFailed.into());
     }
+    // The proposer builds the token from the index of this entry.
     let index = position.index;
     Ok(machine.respond(Response::Authentication { index }))
 }
@@ -101,6 +104,7 @@ pub(super) fn user_add(machine: &mut StateMachine, request: &UserAdd) -> ApplyRe
 pub(super) fn user_password(machine: &mut StateMachine, request: &UserPassword) -> ApplyResult {
     let auth = machine.tables.auth.load_full();
     let mut user = auth.user(&request.name).ok_or(Error::UserNotFound)?.clone();
+    // A user that was created without a password cannot get one.
     user.password = if has_no_password(&user) {
         bytes::Bytes::new()
     } else {

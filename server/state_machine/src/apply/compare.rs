@@ -55,7 +55,9 @@ impl CompareSource for Txn<'_> {
         with_value: bool,
         visit: &mut dyn FnMut(&ComparedKey<'_>) -> ControlFlow<()>,
     ) -> Result<(), mvcc::Error> {
+        // etcd reads the keys of a compare with a range request, which its metrics count.
         self.count_range();
+        // Without its value, a single key needs only one lookup in the index.
         if compare.range_end.is_empty() && !with_value {
             if let Some(meta) = self.meta(&compare.key) {
                 let _ = visit(&ComparedKey::of(&meta));
@@ -117,7 +119,8 @@ fn holds(keys: &impl CompareSource, compare: &Compare) -> Result<bool, mvcc::Err
 }
 
 /// Returns whether one key fulfils a compare. If the compare's operand is of another kind than its
-/// target, the operand counts as zero, or as empty.
+/// target, the operand counts as zero, or as empty. As in etcd, an unknown target counts as equal,
+/// and an unknown operator always succeeds.
 fn satisfies(compare: &Compare, key: &ComparedKey<'_>) -> bool {
     let union = compare.target_union.as_ref();
     let ordering = match CompareTarget::try_from(compare.target) {

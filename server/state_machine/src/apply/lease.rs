@@ -1,6 +1,7 @@
 //! Applies the commands of the log that grant, revoke and checkpoint leases (etcd:
-//! `server/lease/lessor.go`). Each changes the lease's system row and the table in memory, and
-//! queues an event for the leader, which decides when leases expire.
+//! `server/lease/lessor.go`). Each changes the lease's row in the store and the table in memory. It
+//! also queues an event for this member's background task, which decides when leases expire if the
+//! member is the leader.
 
 use metastore_proto::etcdserverpb::{
     LeaseCheckpointRequest, LeaseGrantRequest, LeaseRevokeRequest,
@@ -16,6 +17,7 @@ use crate::{AppliedCommand, Error, Response, StateMachine, system_rows};
 pub(super) fn grant(machine: &mut StateMachine, request: &LeaseGrantRequest) -> ApplyResult {
     let id = request.id;
     let ttl = request.ttl;
+    // The id 0 stands for no lease. etcd rejects it with this error.
     if id == 0 {
         return Err(Error::LeaseNotFound.into());
     }
@@ -57,11 +59,12 @@ pub(super) fn revoke(machine: &mut StateMachine, request: &LeaseRevokeRequest) -
     let mut txn = machine.writer.begin();
     txn.delete_leased_keys(id, keys.iter());
     txn.delete_system(&system_rows::lease_name(id));
-    // The lease is removed only now, so that readers see it with its keys for as long as their
-    // deletion takes.
+    // The lease is removed from the table only now, so that readers see it with its keys for as
+    // long as their deletion takes.
     machine.tables.leases.write().revoke(id);
     let revision = txn.commit();
 
+    // If there are many keys, another thread frees their memory.
     keys.free();
     machine.unpublished.push(ApplyEvent::LeaseRevoked { id });
     Ok(AppliedCommand {
@@ -70,7 +73,8 @@ pub(super) fn revoke(machine: &mut StateMachine, request: &LeaseRevokeRequest) -
     })
 }
 
-/// Records the remaining TTLs of leases. Leases that no longer exist are ignored.
+/// Records the remaining TTLs of leases, so that a new leader does not start with their full TTLs.
+/// Leases that no longer exist are ignored.
 pub(super) fn checkpoint(
     machine: &mut StateMachine,
     request: &LeaseCheckpointRequest,

@@ -54,11 +54,12 @@ pub(super) fn apply(
     if planned.check(&txn, request, &mut path.iter())? {
         planned.check_ignored_fields()?;
     }
+    // As in etcd, the metrics count the compares and checks as a transaction of their own.
     txn.finish_compare_phase();
 
     let mut body = with_outcomes.then(|| Vec::with_capacity(USUAL_RESPONSE_BYTES));
     // An error from here on is not caused by the request, and some writes may already be done. So
-    // it is fatal.
+    // it is fatal, and the transaction is abandoned, which keeps these writes invisible.
     if let Err(error) = execute(&mut txn, tables, request, &mut path.iter(), body.as_mut()) {
         txn.abandon();
         return Err(ApplyError::Fatal(FatalError::Store(error)));
@@ -116,6 +117,8 @@ impl PlannedTxn<'_> {
                 }
                 Some(Operation::RequestPut(request)) => {
                     put::check(txn, self.tables, request)?;
+                    // The metrics count etcd's read of the key for this check, and again for the
+                    // write.
                     put::count_implicit_range(txn, request);
                     has_ignored_fields |= put::ignores_value_or_lease(request);
                 }
@@ -138,6 +141,8 @@ impl PlannedTxn<'_> {
             if let Operation::RequestPut(put) = operation
                 && put::ignores_value_or_lease(put)
             {
+                // The last earlier operation that puts or deletes the key decides. Without one,
+                // `put::check` has already found that the key exists.
                 let latest_first = previous.iter().rev();
                 exists = latest_first
                     .copied()

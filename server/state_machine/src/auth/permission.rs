@@ -18,8 +18,8 @@ use crate::lease::Leases;
 /// Number of a lease's keys that are copied per lock of the leases.
 const KEYS_PER_LOCK: usize = 1024;
 
-/// Rejects a command for which its caller has no permission. Read requests are checked elsewhere,
-/// and requests that a member creates itself need no permission.
+/// Rejects a command for which its caller has no permission. Reads that do not use the log are not
+/// commands, and are checked elsewhere.
 pub(crate) fn check_command(
     auth: &Auth,
     leases: &RwLock<Leases>,
@@ -50,7 +50,8 @@ pub(crate) fn check_command(
         | Request::RoleDelete(_)
         | Request::RoleGrantPermission(_)
         | Request::RoleRevokePermission(_) => auth.check_root(checker.caller),
-        // The API has checked the caller of these requests, if necessary.
+        // These requests are not checked here. The API has checked the client's permission before
+        // it proposed them, if they need one; the others are created by a member itself.
         Request::Compaction(_)
         | Request::LeaseGrant(_)
         | Request::LeaseCheckpoint(_)
@@ -84,7 +85,8 @@ pub(crate) fn check_txn(
 }
 
 /// Rejects a caller that lacks `access` to any key of a lease. A user with the role root always has
-/// it, even at an old auth revision.
+/// it, even if users or roles have changed since it was authenticated. A lease that does not exist,
+/// or has no keys, passes the check.
 pub(crate) fn check_lease_keys(
     auth: &Auth,
     leases: &RwLock<Leases>,

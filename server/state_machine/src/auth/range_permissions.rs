@@ -138,6 +138,7 @@ impl KeyRangeSet {
         for (start, end) in bounds {
             let limit = end.limit().map(Vec::into_boxed_slice);
             match ranges.last_mut() {
+                // The range overlaps or touches the previous one, and extends it if it ends later.
                 Some(last) if last.limit.as_deref().is_none_or(|limit| start <= limit) => {
                     if last.limit.is_some() && (limit.is_none() || limit > last.limit) {
                         last.limit = limit;
@@ -164,8 +165,9 @@ impl KeyRangeSet {
         }
     }
 
-    /// Returns whether the set contains all keys from `key` to `end`. A range whose end is before
-    /// its start is contained if all keys between them are.
+    /// Returns whether the set contains all keys from `key` to `end`. A request can have an `end`
+    /// that is before `key`. It is allowed only if `key` and the keys down to `end` are in one
+    /// range of the set.
     fn contains_range(&self, key: &[u8], end: UpperBound<'_>) -> bool {
         let Some(range) = self.before(key) else {
             return false;
@@ -180,6 +182,7 @@ impl KeyRangeSet {
     fn before(&self, key: &[u8]) -> Option<&Range> {
         let first = self.ranges.first()?;
         let shared = &first.start[..self.common];
+        // A key without the common prefix is before or after the starts of all ranges.
         let Some(remaining) = key.strip_prefix(shared) else {
             return if key < shared {
                 None

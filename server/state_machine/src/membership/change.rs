@@ -42,8 +42,8 @@ impl Members {
     /// Removes a member. Its id is never reused.
     pub(crate) fn remove(&mut self, id: u64) -> Result<(), Error> {
         let member = self.by_id.get(&id).ok_or(Error::MemberNotFound)?;
-        // This is checked here although the proposer checks it too, because two removals may have
-        // passed that check before either was applied.
+        // The last voter cannot be removed. This is checked here although the proposer checks it
+        // too, because two removals may have passed that check before either was applied.
         if !member.is_learner && !self.iter().any(|other| other.id != id && !other.is_learner) {
             return Err(Error::LastVoter);
         }
@@ -73,7 +73,7 @@ impl Members {
     }
 
     /// Retains one member as the only voter, when it is forced to form a new cluster. All others
-    /// count as removed.
+    /// count as removed. The member itself is added again if the table no longer has it.
     pub(crate) fn retain_only(&mut self, request: &OnlyMember) {
         let id = request.member_id;
         let mut member = self.by_id.remove(&id).unwrap_or_else(|| Member {

@@ -1,15 +1,17 @@
-//! Builds the next batch of a watch stream, after the previous one was delivered. A batch is a
-//! bounded number of commits whose changes are assigned to watches.
+//! Builds the next batch of a watch stream, after the previous one was delivered. A commit is all
+//! changes of one revision, and a batch is a bounded number of commits whose changes are assigned
+//! to watches. Watches with the same range form a *watcher set*.
 //!
-//! For the synced watches, the dispatcher lists the revisions with events in the stream's queue;
-//! these are its *marks*. If the stream has fallen behind, the queue has only a *span* of revisions
-//! to search. Unsynced watches read from their own position. The commits come from the *ring*, the
-//! dispatcher's cache, or else from the store. Such a read is a *fetch*, and runs in the
-//! background.
+//! *Synced* watches have caught up, and advance together. For them, the member's dispatcher
+//! *matches* each new commit against the watched ranges, and lists the revisions with events in the
+//! stream's queue; these are its *marks*. If the stream has fallen behind, the queue has only a
+//! *span* of revisions to search. *Unsynced* watches read from their own position. The commits come
+//! from the *ring*, the dispatcher's cache, or else from the store. Such a read is a *fetch*, and
+//! runs in the background.
 //!
 //! There is one batch at a time. Synced and unsynced watches take turns. Unsynced watches with
-//! similar positions share their reads, and those with few events read only their own changes. Only
-//! a limited number of streams have large batches.
+//! similar positions share their reads, and those with few events read only their own changes. A
+//! stream that is behind can get *large batches*, but only a limited number of streams can.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -116,6 +118,7 @@ impl WatchStream {
     }
 
     fn next_batch(&mut self, cx: &mut Context<'_>) -> FetchStep {
+        // A fetch has completed, and its result comes first.
         if !self.poll_fetch(cx) {
             self.batch_from_history();
             return FetchStep::Progressed;
@@ -259,7 +262,8 @@ impl WatchStream {
                 return FetchStep::Progressed;
             }
 
-            // The watch has caught up.
+            // The watch has caught up: the revisions that it needs are not matched yet, and not
+            // used up by the synced watches.
             if next > self.core.matched().max(self.consumed) {
                 self.watches.set_mode(key, Mode::Synced);
                 step = FetchStep::Progressed;
@@ -267,8 +271,9 @@ impl WatchStream {
             }
 
             self.unsynced.push_back(key);
-            // A sparse watch that is far behind does not use the ring. Matching all of its commits
-            // would cost each such stream as much as matching the changes of all keys.
+            // A sparse watch that is far behind does not use the ring. The stream would have to
+            // compare the changes of all keys with its ranges, whereas the store can look up only
+            // those of the watch.
             let is_far_behind = self.core.matched() - next > EVENTS_PER_READ as i64;
             let skips_ring = is_far_behind && self.reads_own_changes();
             if !skips_ring && let Some(through) = self.collect_from_ring(next, i64::MAX) {
@@ -320,6 +325,8 @@ impl WatchStream {
     /// Starts to read commits, unless a read is in progress.
     fn start_fetch(&mut self, reader: Reader, from: i64) {
         if self.fetch.is_none() {
+            // Synced watches may read compacted commits that are not removed yet, because pins
+            // delay the removal for them. Unsynced ones end at the compaction revision.
             let limits = EventLimits {
                 bytes: self.batch_bytes(),
                 events: EVENTS_PER_READ,
@@ -339,7 +346,8 @@ impl WatchStream {
         }
     }
 
-    /// Starts to read the changes of a large commit that the watches need.
+    /// Starts to read a commit that has too many changes to be read at once. Only the changes that
+    /// the watches need are kept.
     fn fetch_large_commit(&mut self, reader: Reader, revision: i64) {
         let ranges = self.group.ranges().cloned().collect();
         let limits = EventLimits {
@@ -369,6 +377,8 @@ impl WatchStream {
         let reader = fetch.reader;
         let from = fetch.from;
         let mut to = i64::MAX;
+        // The synced watches use the commits only up to the end of their span, and only if the span
+        // still starts where the fetch did.
         if reader == Reader::Synced {
             match self.queue.next() {
                 QueueHead::Unlisted(span)
@@ -381,8 +391,9 @@ impl WatchStream {
             }
         }
 
-        // Only unsynced watches can miss changes in a filtered read. Synced watches that were
-        // created meanwhile start after these commits.
+        // A read that was limited to the stream's ranges lacks the changes for sets that were
+        // created later. That matters only for unsynced watches, because a new synced watch starts
+        // after these commits.
         let through = read.as_ref().map_or(from, |history| history.through);
         let is_missing_sets = reader == Reader::Unsynced
             && fetch
@@ -482,9 +493,9 @@ impl WatchStream {
     }
 
     /// Builds the batch by assigning commits to the watches of `reader`. `commits` contains all
-    /// commits from `from` to `through` that can concern these watches. The batch takes as many as
-    /// fit, and its last revision is returned. `retain_commits` must be set if the commits are not
-    /// in the ring.
+    /// commits from `from` to `through` that can concern these watches; `from` matters only for
+    /// unsynced ones. The batch takes as many as fit, and its last revision is returned.
+    /// `retain_commits` must be set if the commits are not in the ring.
     fn build_batch(
         &mut self,
         reader: Reader,
@@ -521,6 +532,7 @@ impl WatchStream {
                 (watch.mode == Mode::Synced && watch.next <= through).then_some(watch.next)
             }),
             Reader::Unsynced => {
+                // All unsynced watches whose next revision is among these commits take part.
                 let positions = from..=through;
                 let events = batch.seal(through, group, |key| {
                     let watch = watches.get(key)?;

@@ -3,8 +3,10 @@
 //!
 //! For a consistent read, kube-apiserver reads the store's revision, and waits until the watch of
 //! its cache has reported that revision. It requests progress at most every 100 ms, so a read can
-//! wait that long. This module makes the missing requests in its place: when the cache reads the
-//! revision from this member, and, if it also reads from other members, for each new revision.
+//! wait that long. This module makes the missing requests in its place. It makes one whenever the
+//! cache reads the revision from this member. If the cache also reads it from other members, this
+//! member cannot see those reads, and *follows* the store instead: it makes a request for each new
+//! revision.
 //!
 //! Only a stream that behaves like such a cache gets early notifications. They are produced like
 //! the answers to ordinary progress requests, so they never overtake an event. Nothing is sent and
@@ -26,7 +28,8 @@ use super::WatchStream;
 /// The time after a progress request in which kube-apiserver sends no other one
 /// (`progressRequestPeriod` in `k8s.io/apiserver/pkg/storage/cacher/progress`).
 const REQUEST_PERIOD: Duration = Duration::from_millis(100);
-/// A cache is busy if two of its progress requests are at most this far apart.
+/// A cache is busy if two of its progress requests are at most this far apart. The stream follows
+/// the store only for a busy cache.
 const MAX_BUSY_INTERVAL: Duration = Duration::from_secs(1);
 /// A progress request at most this long after a revision read on its connection was probably caused
 /// by that read.
@@ -117,7 +120,8 @@ pub(super) struct CacheProgress {
     requested: (i64, Instant),
     /// Runs while a new revision waits for the end of [`MIN_FOLLOW_INTERVAL`].
     pause: Option<Pin<Box<Sleep>>>,
-    /// Whether the stream must be woken when the revision after the requested one is matched.
+    /// Whether the stream must be woken by the next revision after the requested one, even if that
+    /// has no event for it.
     needs_next_revision: bool,
 }
 
@@ -136,8 +140,9 @@ impl CacheProgress {
         }
     }
 
-    /// Records a progress request of the client. If no read on this member explains it, the cache
-    /// probably reads from other members, and the stream starts to report each new revision.
+    /// Records a progress request of the client. If no recent read on this member explains it, the
+    /// cache probably reads from other members. If it is also busy, the stream reports each new
+    /// revision until the cache can send its next request.
     fn record_client_request(&mut self, revision: i64) {
         let now = Instant::now();
         // Only a client that has read the revision on this connection is known to be
@@ -173,6 +178,8 @@ impl CacheProgress {
         }
 
         let is_following = now < self.follow_until;
+        // A request is due for a newer revision: at once after a read of the cache, and otherwise
+        // only if the stream follows the store and the last request is old enough.
         let is_due =
             revision > self.requested.0 && (has_read || is_following && self.poll_pause(cx, now));
         if is_due {
@@ -207,7 +214,8 @@ impl CacheProgress {
 
 impl WatchStream {
     /// Does the same as [`WatchStream::request_progress`]. If the stream looks like that of a cache
-    /// of kube-apiserver, it also registers in `slot`, which belongs to its connection.
+    /// of kube-apiserver, it also registers in `slot`, which belongs to its connection, to learn of
+    /// the cache's reads.
     pub fn request_progress_on(&mut self, slot: &CacheSlot) {
         let revision = self.revision();
         self.request_progress();

@@ -1,7 +1,9 @@
-//! Turns the current batch of a watch stream into responses, one watch after the other. A batch is
-//! a bounded number of commits whose changes are assigned to watches. The events of a watch are
-//! created only when the client asks for the next response, and are split into fragments if they
-//! are large and the watch allows it.
+//! Turns the current batch of a watch stream into responses, one watch after the other. A commit is
+//! all changes of one revision, and a batch is a bounded number of commits whose changes are
+//! assigned to watches. The events of a watch are created only when the client asks for the next
+//! response, and are split into fragments if they are large and the watch allows it.
+//!
+//! A watch is *synced* if it has caught up. An *unsynced* one reads older commits.
 
 use std::task::{Context, Poll};
 
@@ -57,6 +59,7 @@ impl WatchStream {
                     self.mark_unsynced(ready.watch, revision);
                 }
                 Err(MissingData::PrevKvsNotLoaded(changes)) => {
+                    // The same watch is tried again when the read has finished.
                     self.prevs = Some(self.core.load_prev_kvs(changes));
                     return self.poll_next_response(cx);
                 }
@@ -75,12 +78,14 @@ impl WatchStream {
             return Ok(None);
         }
 
+        // Another watch with the same range and options may have received these events already.
         if let Some(shared) = self.batch.shared_event_list(ready, watch) {
             return Ok(shared);
         }
 
-        // A synced watch gets its previous key-values even if they are compacted by now. In etcd it
-        // has them before a client can compact them, whereas here a full store compacts at once.
+        // Previous key-values are omitted up to `compact_revision`. But a synced watch gets them
+        // even if they are compacted by now. In etcd it has them before a client can compact them,
+        // whereas here a store at its quota compacts at once.
         let compact_revision = match watch.mode {
             Mode::Synced => 0,
             _ => self.core.source.compact_revision(),

@@ -3,13 +3,14 @@
 //! A progress request of the client gets one for all watches. This follows `progressIfSync` in
 //! etcd's `server/storage/mvcc/watchable_store.go` and the ticker in `v3rpc/watch.go`.
 //!
-//! The revision in a notification is never 0, never greater than that of an undelivered event, and
+//! The revision in a notification is never 0, is lower than that of any undelivered event, and is
 //! never lower than one that any watch of the stream has reported. A request is answered as soon as
 //! all watches of the stream have reached its revision. Several pending requests get one
 //! notification.
 //!
 //! A revision is *matched* when the member's dispatcher has told all streams whether it has events
-//! for them.
+//! for them, by adding a *mark* to their queues. A watch is *synced* if it has caught up and
+//! follows that queue, and *unsynced* as long as it reads older revisions.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -34,7 +35,8 @@ pub(super) struct ProgressReporter {
     last_sent: i64,
     /// The dispatcher wakes the stream when this revision is matched.
     wake_revision: i64,
-    /// Watches that were created with a start revision in the future.
+    /// Watches that were created with a start revision in the future. No notification is sent for
+    /// them, or for the whole stream, before that revision is reached.
     future: Vec<WatchKey>,
     /// Watches that need a progress notification now.
     due: VecDeque<WatchKey>,
@@ -144,6 +146,8 @@ impl WatchStream {
         }
 
         let live = self.synced_revision();
+        // A watch that is unsynced, or has not reached its start revision, gets no notification in
+        // this interval.
         while let Some(key) = self.progress.due.pop_front() {
             if let Some(watch) = self.watches.get_mut(key)
                 && watch.mode == Mode::Synced
@@ -201,6 +205,8 @@ impl WatchStream {
             }
         }
 
+        // The request stays pending if the revision is below that of the oldest request, below one
+        // that was already sent, or below the start revision of a watch.
         if revision < requested.first.max(self.progress.last_sent)
             || self.latest_future(revision).is_some()
         {
@@ -208,8 +214,8 @@ impl WatchStream {
         }
 
         self.progress.record_sent_revision(revision);
-        // Only assertions need this. A release build skips it, because a request must not take time
-        // for each watch.
+        // Only the assertions about the order of events read what `record_progress` stores. A
+        // release build skips it, because a request must not take time for each watch.
         if cfg!(debug_assertions) {
             for (_, watch) in self.watches.iter_mut() {
                 watch.record_progress(revision);
@@ -255,8 +261,10 @@ impl WatchStream {
         }
     }
 
-    /// Lets the dispatcher wake the stream when a pending request can be answered, or when its
-    /// cache needs a new request. Returns false if that is already the case.
+    /// Lets the dispatcher wake the stream when a pending request can be answered. Without a
+    /// request, the stream may still need the next revision for an early notification to
+    /// kube-apiserver. Returns true if the task can sleep, and false if that revision is already
+    /// matched.
     pub(super) fn wait_for_progress(&mut self) -> bool {
         let Some(requested) = self.progress.requested else {
             let cache = self.progress.cache.as_ref();
@@ -270,8 +278,9 @@ impl WatchStream {
         let minimum = requested.first.max(self.progress.last_sent);
         let target = self.latest_future(matched).unwrap_or(0).max(minimum);
         if target <= matched {
-            // Either the revision was matched just now, or commits are being read, which will wake
-            // the stream.
+            // The dispatcher will not wake the stream for this revision any more. If commits are
+            // being read from the store, the end of that read wakes it. Otherwise the revision was
+            // matched just now, and the caller must try again.
             return self.fetch.is_some();
         }
         self.wake_when_matched(target)
@@ -280,6 +289,7 @@ impl WatchStream {
     /// Lets the dispatcher wake the stream when `revision` is matched. Returns false if that has
     /// happened meanwhile.
     fn wake_when_matched(&mut self, revision: i64) -> bool {
+        // The dispatcher already has this request.
         if revision == self.progress.wake_revision {
             return true;
         }

@@ -1,10 +1,11 @@
 //! Handles large commits: revisions with very many events, usually from a deletion of many keys.
-//! The dispatcher matches such a commit with the watched ranges in parts, and does not cache it.
-//! Each stream that is concerned then reads the changes in its own ranges from the store.
+//! The dispatcher, which follows the store for all watch streams, matches such a commit with the
+//! watched ranges in parts, and does not add it to its cache, the ring. Each stream that is
+//! concerned then reads the changes in its own ranges from the store.
 //!
 //! A large commit is never in memory as a whole, unless a watch needs all of its events. Streams
 //! with the same ranges share these events. Other tasks run between the parts of the commit. A
-//! compaction waits for the synced watches that need the commit, but not for long.
+//! compaction waits a limited time for those watches that had caught up and need the commit.
 
 use std::sync::{Arc, Weak};
 use std::task::Waker;
@@ -33,7 +34,8 @@ struct SharedCommit {
 }
 
 impl SharedCommits {
-    /// Returns the changes of a commit in these ranges, if a stream has them.
+    /// Returns the changes of a commit in these ranges, if a stream has them. Changes with previous
+    /// key-values also serve a stream that needs none.
     fn find(&self, revision: i64, ranges: &[KeyRange], with_prev: bool) -> Option<Arc<Commit>> {
         let mut commits = self.0.lock();
         commits.retain(|shared| shared.commit.strong_count() > 0);
@@ -84,7 +86,8 @@ impl Dispatcher {
         if part.is_ok() {
             registry.deliver(wakers);
         } else {
-            // The streams find out themselves why the commit cannot be read.
+            // The marks of the earlier parts are dropped, and every stream is told to search this
+            // revision. The streams then find out themselves why the commit cannot be read.
             registry.discard_partial();
             let span = RevisionSpan {
                 first: revision,
