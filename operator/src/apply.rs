@@ -44,8 +44,8 @@ use crate::failpoint;
 pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Error> {
     let cluster = pass.cluster();
     let members = &pass.observation.members;
-    // Tests use this failpoint to simulate a crash between the two writes of a step. In a release
-    // it does nothing.
+    // Tests use this failpoint to simulate a crash between the two writes of a step. Without the
+    // feature `failpoints` it does nothing.
     let between_writes = || failpoint::hit("within", step);
 
     match step {

@@ -68,6 +68,8 @@ fn error_policy(backup: Arc<MetaStoreBackup>, error: &kube::Error, _: Arc<JobCon
 
 /// Runs one pass for a backup: starts or maintains its Jobs, and writes its status.
 async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> kube::Result<Action> {
+    // A backup without a file starts again with an empty status if its spec has changed. It is done
+    // when its Job has ended and no more changes can be archived.
     let before = status_for_spec(&backup);
     let is_done =
         before.completed_at.is_some() && !ChangeArchive::for_backup(&backup).may_continue();
@@ -94,6 +96,8 @@ async fn reconcile(backup: Arc<MetaStoreBackup>, context: Arc<JobContext>) -> ku
             Some(job) => Ok(maintain_job(&backup, job, &context).await?),
             None => {
                 let original = source_file(&backup, client.clone()).await?;
+                // The copy has archived changes only if its original has some. That is recorded
+                // now, for restores from the copy.
                 after.may_have_changes = original.as_ref().map(|original| original.until.is_some());
                 start_job(&backup, original.as_ref(), &context).await?
             }
@@ -161,8 +165,9 @@ async fn cluster_of(
     clusters.get_opt(&backup.spec.cluster_name).await
 }
 
-/// Replaces or stops the backup's Job if the plan asks for that. Returns the state of the Job
-/// afterwards.
+/// Deletes the backup's Job if it was created from outdated specs, so that the next pass creates
+/// another one, or ends its pod if only a sidecar still runs. A Job that has failed is not replaced
+/// merely because the cluster's settings have changed. Returns the state of the Job afterwards.
 async fn maintain_job(
     backup: &MetaStoreBackup,
     job: BackupJob,
@@ -209,9 +214,9 @@ async fn start_job(
     }
 }
 
-/// Returns the Job to create, and the cluster in the form that the plan needs. Returns `None` while
-/// the Job cannot start: the cluster has no reachable members, or the original of a copy is not
-/// complete.
+/// Returns the Job to create, and the cluster in the form that the plan needs. Returns `None` as
+/// long as the Job cannot start: the cluster is hibernated or has no members or no StatefulSet, or
+/// the original of a copy is not complete.
 async fn job(
     backup: &MetaStoreBackup,
     original: Option<&BackupFile>,
@@ -258,6 +263,8 @@ fn backup_status(
         ..BackupJob::default()
     });
 
+    // The container that writes the file reports these values, possibly before the verification has
+    // ended.
     if let Some(saved) = job.saved() {
         status.revision = Some(saved.revision);
         status.size_bytes = Some(saved.size_bytes);

@@ -28,8 +28,9 @@ use crate::rejection::is_rejected;
 
 /// Label of a backup with the name of its schedule.
 pub(crate) const SCHEDULE_LABEL: &str = "metastore.io/schedule";
-/// Label of a backup that replaces one whose change archive could not continue: see
-/// [`ScheduledBackup::replacement`].
+/// Label of a backup that a schedule has started because the change archive of the previous one
+/// could not continue. Its value is the number of consecutive such backups
+/// ([`ScheduledBackup::replacement`]).
 pub(crate) const REPLACEMENT_LABEL: &str = "metastore.io/replacement";
 
 /// Returns the backups that a schedule manages, and separately its copies of them. Backups of
@@ -49,7 +50,8 @@ pub(crate) async fn backups_of_schedule(
 }
 
 /// Removes the backups whose objects were created again after the schedule had deleted them. The
-/// schedule neither counts nor deletes those: see [`is_recreated`].
+/// schedule neither counts nor deletes those, because they look new although their data is old: see
+/// [`is_recreated`].
 fn without_recreated(mut backups: Vec<MetaStoreBackup>) -> Vec<MetaStoreBackup> {
     let all: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
     backups.retain(|backup| !is_recreated(&to_scheduled_backup(backup), &all));
@@ -66,15 +68,18 @@ pub(crate) fn to_scheduled_backup(backup: &MetaStoreBackup) -> ScheduledBackup {
         started_at: created(backup),
         succeeded: has_succeeded(backup.status.as_ref()),
         failure: failure.map(str::to_owned),
+        // The time in which the operator could not reach the API server does not count as running
+        // time.
         progress: BackupPhase::of(backup.status.as_ref()).observed_since(crate::contact::since()),
         changes: ChangeArchive::for_backup(backup),
         replacement: replacement.unwrap_or_default(),
     }
 }
 
-/// Reconciles the Job that archives the changes since a backup with this status. Returns the
-/// condition of the archive; `None` if archiving is not requested, or while the cluster has no
-/// reachable member.
+/// Reconciles the Job that archives the changes since a backup with this status. Returns the new
+/// condition of the archive. Returns `None`, which leaves the condition as it is, if the backup has
+/// no file yet, if archiving is not requested or has ended, or if the cluster is hibernated or has
+/// no members.
 pub(crate) async fn reconcile_change_archive(
     client: Client,
     backup: &MetaStoreBackup,
@@ -106,6 +111,8 @@ pub(crate) async fn reconcile_change_archive(
         return Ok(Some(archive_ended_condition(reason)));
     }
 
+    // The Job is deleted if it was created from outdated specs. A later pass then creates another
+    // one.
     if let (Some(state), Some(object)) = (&state, &object) {
         let desired = JobInputs::for_cluster(&cluster(object, member_image));
         if let Some(change) = state.next_change(&desired, AfterFailure::Keep) {
@@ -195,6 +202,7 @@ async fn archive_end_reason(
     let (backups, _) = backups_of_schedule(client, &schedule).await?;
     let states: Vec<_> = backups.iter().map(to_scheduled_backup).collect();
     let backup_name = backup.name_any();
+    // `backups_of_schedule` leaves out a backup whose object was created again after its deletion.
     if states.iter().all(|state| state.name != backup_name) {
         return Ok(Some(format!("the schedule {name} has later backups")));
     }

@@ -23,8 +23,8 @@ pub(crate) async fn check_installation(
     Ok(())
 }
 
-/// Fails if the API server does not serve all kinds, in the version that the operator uses and in
-/// that of the documentation.
+/// Fails if the API server does not serve all kinds in both API versions: `VERSION`, which the
+/// operator itself uses, and `BETA_VERSION`, which the documentation shows.
 async fn check_kinds(client: &Client) -> anyhow::Result<()> {
     let missing = missing_kinds(client, VERSION).await?;
     ensure!(

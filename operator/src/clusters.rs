@@ -135,7 +135,8 @@ pub(crate) async fn run_controller(
         .await;
 }
 
-/// Reconciles a cluster if that is due. The metrics are updated even if the pass fails.
+/// Reconciles a cluster if that is due: with the cheap check if it is idle, and otherwise with a
+/// full pass. The metrics are updated even if the pass fails.
 async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Result<Action, Error> {
     let namespace = object.namespace().unwrap_or_default();
     let name = object.name_any();
@@ -172,7 +173,7 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
     result
 }
 
-/// Runs a full pass for a cluster, in these steps:
+/// Runs a full pass for a cluster, in this order:
 ///
 /// 1. Observe: read the cluster's objects and request the state of each member.
 /// 2. Plan and write the objects and certificates.
@@ -199,6 +200,8 @@ async fn reconcile_cluster(
         context.forget_cluster(namespace, name);
         return Ok(Action::await_change());
     };
+    // This adds the countdowns of stranded members if outdated CRDs have kept the status from
+    // storing them.
     context.countdowns.complete(&mut object);
 
     let reader = Reader::current(client.clone(), context.caches.clone());
@@ -236,8 +239,9 @@ async fn reconcile_cluster(
     if outcome.plan_input(observation).conflicts().next().is_none() {
         context.forget_failures(namespace, name);
     } else {
-        // A conflict counts as a failure. The rejected write is tried again with every step, and
-        // otherwise after an increasing pause.
+        // A conflict counts as a failure, although the pass has completed. Every pass tries the
+        // rejected write again, and the next one comes after the growing pause for failures at the
+        // latest.
         pause = pause.min(context.record_failure(&object, "kubernetes"));
     }
 
@@ -269,8 +273,9 @@ async fn execute_and_report(
 ) -> Result<Outcome, Error> {
     let client = &context.client;
     announce::announce_deletions(context, object, &observation.observed).await;
-    // The status is written before a step that writes the status itself, and otherwise after the
-    // step.
+    // The status is normally written after the step. If the step changes the status itself, the
+    // pass writes it first, and the step gets the result. A later write from `object` would be
+    // rejected as outdated.
     let updated = if writes_status(&plan.step) {
         Some(report_status(context, object, observation, &outcome, plan).await?)
     } else {
@@ -320,6 +325,8 @@ fn unix_seconds() -> f64 {
 /// Returns whether executing the step writes the status. The pass must then write its own status
 /// before the step.
 fn writes_status(step: &Step) -> bool {
+    // These steps act, and also note that in the status. `changes_record` covers the other steps
+    // that write it.
     let records_start = matches!(
         step,
         Step::Defragment { .. } | Step::Compact { .. } | Step::OrphanPods
@@ -329,7 +336,8 @@ fn writes_status(step: &Step) -> bool {
 
 impl Context {
     /// Returns the cluster in the form that the plan needs, with the settings that a new cluster
-    /// would get. The observation corrects them for an existing one.
+    /// would get, such as whether Kubernetes assigns the user IDs of its pods. The observation
+    /// corrects them for an existing one.
     fn desired_cluster(&self, object: &MetaStoreCluster) -> ClusterObject {
         ClusterObject {
             has_assigned_ids: self.assigns_ids,

@@ -71,6 +71,8 @@ pub(crate) fn readiness_conditions(
     };
     let current: Vec<_> = before.iter().filter(is_current).cloned().collect();
 
+    // `Progress::Waiting` is a wait for a user. It is reported as `Reconciling` at first, and as
+    // `Stalled` later.
     let abnormal = match progress {
         Progress::Ready => None,
         Progress::Reconciling => Some(ConditionType::Reconciling),
@@ -102,7 +104,8 @@ fn has_waited_long(conditions: &[Condition], now: &Time) -> bool {
             .is_some_and(|condition| seconds(condition) >= STALL_SECONDS)
 }
 
-/// Returns the condition `Succeeded` of a task, followed by those that result from it.
+/// Returns the condition `Succeeded` of a task, followed by the summary conditions that result from
+/// it.
 pub(crate) fn task_conditions(
     before: &[Condition],
     succeeded: ConditionUpdate,

@@ -2,9 +2,9 @@
 //! Deadlines, such as the one for a pod to become ready, count only from that time
 //! (docs/decisions/0088-deadlines-count-observed-time.md).
 //!
-//! An operator exits when it cannot renew its Lease for leader election. So the start of the
-//! contact is constant for the holder of the Lease, and is kept in a static. The holder writes the
-//! period into an annotation of the Lease, which lets a successor continue it.
+//! An operator exits when it cannot renew its Lease for leader election. So the contact of a
+//! running holder of the Lease is never interrupted, and its start is kept in a static. The holder
+//! writes the period into an annotation of the Lease, which lets a successor continue it.
 
 use std::sync::OnceLock;
 
@@ -16,7 +16,7 @@ pub(crate) const MAX_GAP_SECONDS: i64 = 10;
 
 static SINCE: OnceLock<i64> = OnceLock::new();
 
-/// Returns the Unix time from which deadlines may count.
+/// Returns the Unix time from which deadlines may count; 0 before this operator holds the Lease.
 pub(crate) fn since() -> i64 {
     SINCE.get().copied().unwrap_or(0)
 }
@@ -47,7 +47,8 @@ impl Contact {
         format!("{}/{}", self.since, self.until)
     }
 
-    /// Returns the period after another response of the API server.
+    /// Returns the period after another response of the API server at `now`. After an interruption,
+    /// that is a new period.
     pub(crate) fn extended_to(self, now: i64) -> Self {
         let response = Self {
             since: now,
@@ -56,7 +57,8 @@ impl Contact {
         response.continuing(self)
     }
 
-    /// Returns this period together with an earlier one, if there is no interruption between them.
+    /// Returns this period joined with an earlier one, or only this period if there is an
+    /// interruption between them.
     pub(crate) fn continuing(self, earlier: Self) -> Self {
         if self.since.saturating_sub(earlier.until) > MAX_GAP_SECONDS {
             return self;

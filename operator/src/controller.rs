@@ -24,13 +24,15 @@ use crate::{access, backups, clusters, contact, schedules, tasks};
 /// Read timeout for the API server. The API server ends each watch a little earlier, so a quiet
 /// watch does not run into it.
 const API_READ_TIMEOUT: Duration = Duration::from_secs(295);
-/// Maximum time until another operator takes over after a crash.
+/// Maximum time until another operator takes over after a crash. `--check` waits this long for a
+/// holder of the lease.
 const LEASE_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time for which the controllers wait for the first list of nodes.
 const NODE_LIST_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Waits for the lease, then runs all controllers until the process shuts down or loses the lease.
+/// With `--adopt-crds` or `--check`, it only does what that flag requests.
 pub(crate) async fn run_operator(arguments: Arguments) -> anyhow::Result<()> {
     raise_file_limit();
     let client = connect().await?;
@@ -83,10 +85,12 @@ async fn connect() -> anyhow::Result<Client> {
 /// Returns a client that detects broken connections.
 fn new_client(mut config: kube::Config) -> anyhow::Result<Client> {
     config.read_timeout = Some(API_READ_TIMEOUT);
+    // The read timeout starts again with each request, so the time for which a connection was
+    // unused does not count.
     config.reset_reader_on_write = true;
     // Do not retry rejected requests here; the next reconcile pass decides again. Retrying an
-    // eviction that the disruption budget forbids would block all repairs for minutes, and could
-    // evict the pod for an outdated reason.
+    // eviction that the disruption budget forbids would block all other steps for that cluster for
+    // minutes, and could evict the pod for an outdated reason.
     config.default_retry = false;
     // The API server uses this name as the field manager of requests that specify none.
     let agent = FIELD_MANAGER.parse()?;
@@ -98,6 +102,8 @@ fn new_client(mut config: kube::Config) -> anyhow::Result<Client> {
 /// affect the others.
 async fn run_controllers(client: Client, arguments: &Arguments, metrics: Metrics) {
     let namespaces = arguments.per_namespace();
+    // All namespaces share two things: the cache of nodes, and the caches in which a schedule looks
+    // for restores that still need its backups.
     let nodes = arguments.watch_nodes.then(Arc::<NodeCache>::default);
     let restores = Arc::new(RestoreCaches::new(namespaces.len()));
     let work = |arguments| {

@@ -11,8 +11,8 @@ use metastore_plan::Step;
 const FAILPOINTS_ENV: &str = "METASTORE_FAILPOINTS";
 
 /// Restarts the operator if the failpoint for this position and step is active. The process
-/// replaces itself with `exec`, and keeps the other failpoints. It does not exit, because the
-/// kubelet would delay the restart of its container for minutes after a few crashes.
+/// replaces itself with `exec`, without this failpoint but with the others. It does not exit,
+/// because the kubelet would delay the restart of its container for minutes after a few crashes.
 pub(crate) fn hit(position: &str, step: &Step) {
     if !cfg!(feature = "failpoints") {
         return;

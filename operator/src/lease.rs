@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::contact::{CONTACT_ANNOTATION, Contact, MAX_GAP_SECONDS};
 
+/// The duration of the lease: another operator takes it after it has seen no renewal for this long.
 const DURATION_SECONDS: u16 = 15;
 /// Time after the start of the last successful renewal at which the holder gives up. Other
 /// operators wait for the whole duration from that start, so two operators never run at the same
@@ -68,7 +69,8 @@ fn decide(lease: &LeaseSpec, identity: &str, unchanged: Duration) -> LeaseAction
     }
 }
 
-/// Returns the holder of a lease, unless the lease has expired according to the local clock.
+/// Returns the holder of a lease, unless the lease has expired according to the local clock. Only
+/// `--check` relies on the clock in this way; the election does not.
 fn holder(lease: &LeaseSpec, now: Timestamp) -> Option<String> {
     let renewed = lease.renew_time.as_ref()?.0.as_second();
     let is_valid = now.as_second() - renewed <= i64::from(lease.lease_duration_seconds?);
@@ -163,8 +165,8 @@ impl Election {
         let lease = self.leases.get_opt(&self.name).await?;
         let contact = self.next_contact(lease.as_ref());
         let is_held = self.take_if_possible(lease, contact, observed).await?;
-        // The contact is extended only if the write has not failed. An API server that rejects
-        // writes counts as unreachable, because no kubelet can report to it.
+        // The contact is extended only if the API server has not failed the write. One that rejects
+        // writes counts as unreachable, because no kubelet can report the state of its pods to it.
         *self.contact.lock() = contact;
         Ok(is_held)
     }
@@ -206,7 +208,9 @@ impl Election {
         write_result(self.replace(&lease).await)
     }
 
-    /// Returns the period of contact after the API server has responded with this lease.
+    /// Returns the period of contact after the API server has responded with this lease. It
+    /// includes the period in the lease's annotation, unless there is an interruption between the
+    /// two.
     fn next_contact(&self, lease: Option<&Lease>) -> Contact {
         let own = self
             .contact
@@ -243,9 +247,9 @@ impl Election {
     }
 }
 
-/// Calls `renew` regularly; it returns whether the lease is still held. Returns when the lease is
-/// no longer held, or when [`RENEW_DEADLINE`] has passed since the start of the last successful
-/// call.
+/// Calls `renew` regularly, whose result says whether the lease is still held. This function
+/// returns when the lease is no longer held, or when [`RENEW_DEADLINE`] has passed since the start
+/// of the last successful call.
 async fn run_renewals(mut renewed: Instant, mut renew: impl AsyncFnMut() -> kube::Result<bool>) {
     loop {
         let next = async {
@@ -265,7 +269,7 @@ async fn run_renewals(mut renewed: Instant, mut renew: impl AsyncFnMut() -> kube
     }
 }
 
-/// Returns whether a write of the lease has succeeded. A conflict is no error: it means that
+/// Returns whether a write of the lease has succeeded. The code 409 is no error: it means that
 /// another operator wrote the lease first.
 fn write_result(result: kube::Result<Lease>) -> kube::Result<bool> {
     match result {

@@ -1,5 +1,5 @@
 //! The operator's binary. It keeps clusters of MetaStore on Kubernetes as their objects specify. A
-//! reconcile pass for a cluster has these stages:
+//! reconcile pass for a cluster has these parts:
 //!
 //! ```text
 //! watch ─► observe ─► plan ─► apply ─► report

@@ -36,7 +36,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time after which a request over an open connection is repeated over a new one. The connection
 /// may lead to a node that has failed, while the member already runs on another one.
 const RECONNECT_AFTER: Duration = Duration::from_secs(2);
-/// Error of a learner for most requests.
+/// The error with which a learner answers most requests.
 const LEARNER_ERROR: &str = "etcdserver: rpc not supported for learner";
 
 /// A client for the members of one cluster. It knows the client URLs of the members that have a
@@ -44,6 +44,7 @@ const LEARNER_ERROR: &str = "etcdserver: rpc not supported for learner";
 #[derive(Clone)]
 pub(crate) struct MemberClient {
     urls: Vec<String>,
+    /// The operator's client certificate and the CAs that it trusts; `None` without TLS.
     identity: Option<Arc<TlsClient>>,
     connections: ConnectionPool,
 }
@@ -151,8 +152,8 @@ impl MemberClient {
         Err(failures.into_status())
     }
 
-    /// Returns a client for users and roles on a reachable member, and whether authentication is
-    /// enabled.
+    /// Returns a client for users and roles on a reachable member, together with that member's
+    /// answer whether authentication is enabled.
     pub(crate) async fn auth(&self) -> Result<(AuthClient<Channel>, AuthStatusResponse), Status> {
         self.read_any(|channel| async move {
             let mut auth = AuthClient::new(channel);
@@ -210,8 +211,9 @@ impl MemberClient {
         self.call_each(REQUEST_TIMEOUT, request).await.map(drop)
     }
 
-    /// Sends a request to the members one by one, each over a new connection, until one responds
-    /// for the cluster. A rejection is also such a response.
+    /// Sends a request to the members one by one, each over a new connection. It moves on to the
+    /// next member only if one is unreachable or a learner. Any other error is the cluster's
+    /// answer, and is returned.
     async fn call_each<T, F: Future<Output = Result<T, Status>>>(
         &self,
         timeout: Duration,

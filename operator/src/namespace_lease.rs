@@ -50,7 +50,7 @@ pub(crate) struct NamespaceLeases {
     /// their Lease for leader election.
     operator: String,
     recorder: Recorder,
-    /// The state of the contest for each Lease, by namespace.
+    /// What this operator knows about each Lease and its holder, by namespace.
     contests: Mutex<HashMap<String, Contest>>,
 }
 
@@ -64,8 +64,9 @@ impl NamespaceLeases {
         })
     }
 
-    /// Returns whether this operator may act in a namespace. If not, the caller asks again after
-    /// [`CHECK_INTERVAL`].
+    /// Returns whether this operator may act in a namespace. If a check of the Lease is due, it
+    /// first reads the Lease, and may take it or challenge its holder. After `false`, the caller
+    /// asks again after [`CHECK_INTERVAL`].
     pub(crate) async fn is_managed(&self, namespace: &str) -> bool {
         if self.with_contest(namespace, |contest| contest.start_check(Instant::now())) {
             let checked = timeout(REQUEST_TIMEOUT, self.check(namespace)).await;
@@ -150,8 +151,9 @@ impl NamespaceLeases {
 
     async fn apply(&self, event: watcher::Event<Lease>) {
         match event {
-            // The watch starts again, and a Lease that was deleted during the interruption causes
-            // no event. So the held Leases are forgotten, and checked again.
+            // The watch starts again, and would not report a Lease that was deleted during the
+            // interruption. So the Leases that this operator holds are forgotten, and checked
+            // again.
             watcher::Event::Init => self.contests.lock().retain(|_, other| !other.is_held()),
             watcher::Event::InitDone => {}
             watcher::Event::Delete(lease) => {
@@ -167,9 +169,11 @@ impl NamespaceLeases {
                     return;
                 }
 
+                // The Lease is challenged, or has another holder. If this operator has held it, the
+                // next call of `is_managed` reads it again.
                 self.with_contest(&namespace, Contest::doubt_held);
                 if is_own {
-                    // The check answers the challenge.
+                    // This call checks the Lease, which answers the challenge.
                     self.is_managed(&namespace).await;
                 }
             }
@@ -187,7 +191,8 @@ impl NamespaceLeases {
         Ok(self.try_check(namespace).await?)
     }
 
-    /// Reads the Lease, and takes or challenges it if that is due.
+    /// Reads the Lease, and takes it or challenges its holder if that is due. The holder answers a
+    /// challenge by taking the Lease again.
     async fn try_check(&self, namespace: &str) -> kube::Result<()> {
         let leases: Api<Lease> = Api::namespaced(self.client.clone(), namespace);
         let mut lease = leases.get_opt(LEASE_NAME).await?.unwrap_or_default();

@@ -88,7 +88,8 @@ pub(crate) use read::restore::completed_backup_file;
 pub(crate) use read::token_key::TOKEN_KEY;
 pub(crate) use read::versions::ObjectVersions;
 
-/// The version of this operator.
+/// The version of this operator. It shows whether an upgrade of the operator has changed a pod
+/// template.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The observed state of a cluster, with details that the plan does not need but its execution and
@@ -126,6 +127,7 @@ pub(crate) async fn observe(
     runbooks: &str,
 ) -> kube::Result<Observation> {
     let record = recorded_state(object);
+    // `restoration` is the progress of the restore or migration that gives a new cluster its data.
     let (conflicts, workload, tasks, backups, restoration) = tokio::try_join!(
         find_conflicts(reader, object, &cluster),
         Workload::read(reader, &cluster, record.is_bootstrapped()),
@@ -153,6 +155,8 @@ pub(crate) async fn observe(
     let task = active_task(&tasks).map(task_state);
     let survivor = |task: &_| recover_quorum::requested_survivor(&cluster, task);
 
+    // `silent` has the members whose last log entries are needed, because the cluster has lost its
+    // quorum.
     let silent = (!has_quorum && record.is_bootstrapped()).then_some(ordinals);
     let (last_log_ids, min_available) = remaining_logs(reader, object, &cluster, silent).await?;
 
@@ -181,11 +185,13 @@ pub(crate) async fn observe(
         cluster,
     };
 
+    // The remaining parts need the observation so far, and complete it.
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
     observe_nodes(reader, &mut observed, set.as_ref(), &pods, &workload.claims).await?;
     observe_causes(reader, &mut observed, &pods, &workload.claims).await;
     let mut objects = observe_objects(reader, object, &mut observed, tls).await?;
     objects.claim_metadata = claim_metadata(&observed.cluster, workload.claims);
+    // These two say which objects need not be applied again in this pass.
     objects.current = known.applied.current(reader, &observed, runbooks).await?;
     objects.is_template_verified = known.sets.is_verified(set.as_ref());
 
@@ -203,7 +209,9 @@ pub(crate) async fn observe(
     })
 }
 
-/// Updates the record of rollouts: deferred changes and requested restarts.
+/// Updates the record of rollouts with a restart that a user has requested. It also defers a change
+/// of the pod template that only a new version of the operator causes, so that an upgrade does not
+/// restart all clusters at once.
 fn with_rollout_record(
     mut observed: ObservedCluster,
     object: &MetaStoreCluster,
@@ -220,7 +228,8 @@ fn with_rollout_record(
     rollout::defer_operator_change(observed, VERSION, spec)
 }
 
-/// Adds why members do not run, as far as the status of their pods does not show it.
+/// Adds why members do not run or respond, if the status of their pods does not show it: the
+/// warnings in Kubernetes' events, and a wrong `clusterDomain`.
 async fn observe_causes(
     reader: &Reader,
     observed: &mut ObservedCluster,
@@ -233,8 +242,9 @@ async fn observe_causes(
     }
 }
 
-/// Adds to `cluster` what its pod template depends on besides the spec. `quorum` is the client for
-/// the members; `None` if no quorum responds.
+/// Adds to `cluster` what its pod template depends on besides the spec: whether the password port
+/// may be opened, and which earlier form of the template the cluster keeps. `quorum` is the client
+/// for the members; `None` if no quorum responds.
 async fn observe_template(
     cluster: &mut ClusterObject,
     set: Option<&StatefulSet>,
@@ -258,6 +268,8 @@ async fn observe_objects(
     let request = rotation_request(object);
     let (cas, conflicts) = observe_cas(observed, &tls.cas, request).await;
 
+    // The key for JWTs is not checked while the cluster is paused, or while a conflict blocks all
+    // steps.
     let mut lacks_token_key = false;
     if !observed.cluster.spec.paused && blocking_reason(&*observed).is_none() {
         match token_key_state(reader, &observed.cluster).await? {
@@ -274,8 +286,8 @@ async fn observe_objects(
         cas,
         current_certificates: tls.current(&observed.cluster),
         lacks_token_key,
-        // Obsolete objects may exist after a change of the spec, and after a conflict, which may
-        // have been a failed deletion.
+        // Objects that only an earlier spec has requested may exist after a change of the spec, and
+        // after a conflict, which may have been a failed deletion of one.
         may_have_obsolete: !is_same_spec(object) || had_conflicts(object),
         ..ObservedObjects::default()
     };

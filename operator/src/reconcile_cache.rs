@@ -94,7 +94,7 @@ pub(crate) enum Trigger<Idle> {
 struct LastPass<Inputs, Idle> {
     /// When the next pass is due.
     due: Instant,
-    /// The state of the cluster at the start of the pass.
+    /// The `Inputs` of the cluster at the start of the pass.
     inputs: Inputs,
     /// Whether an object of the cluster has changed since the start of the pass.
     has_changed: bool,
@@ -119,7 +119,8 @@ impl<Inputs, Idle> ReconcileCache<Inputs, Idle>
 where
     Inputs: PartialEq + for<'a> From<&'a MetaStoreCluster>,
 {
-    /// Starts a pass if one is due. Otherwise returns the time until then.
+    /// Records the start of a pass if one is due: its time has come, or the inputs have changed.
+    /// Otherwise the error is the time until the pass is due.
     pub(crate) fn start(
         &self,
         cluster: &MetaStoreCluster,
@@ -129,7 +130,8 @@ where
         let mut passes = self.0.lock();
         let is_current = |last: &LastPass<Inputs, Idle>| last.due + MAX_DELAY > now;
         if passes.len() == passes.capacity() && !passes.contains_key(&key(cluster)) {
-            // Before the map grows, remove clusters that no longer exist.
+            // The map would have to allocate more memory, so the clusters that no longer exist are
+            // removed first.
             passes.retain(|_, last| is_current(last));
         }
 
@@ -151,8 +153,9 @@ where
     }
 
     /// Sets the time of the next pass at the end of a pass. If the pass had nothing to do, `idle`
-    /// is what it remembers. After an urgent change during the pass, this does nothing, so that the
-    /// next pass is due immediately.
+    /// is what it remembers; that is dropped if an object has changed during the pass. An urgent
+    /// change during the pass has removed the entry, so this then does nothing, and the next pass
+    /// is due immediately.
     pub(crate) fn finish(&self, cluster: &MetaStoreCluster, due: Instant, idle: Option<Arc<Idle>>) {
         if let Some(last) = self.0.lock().get_mut(&key(cluster)) {
             last.due = due;
@@ -174,6 +177,7 @@ where
             // those of the last pass.
             Urgency::IfRelevant => Some(cluster),
             Urgency::NextPass => {
+                // The next pass comes at its regular time, but it is a full one.
                 if let Some(last) = self.0.lock().get_mut(&key) {
                     last.has_changed = true;
                     last.idle = None;

@@ -12,8 +12,8 @@ use kube::{Api, Client, Resource, ResourceExt as _};
 use metastore_crd::MetaStoreCluster;
 
 /// Returns whether the API server has rejected a request in such a way that it would reject it
-/// again. That excludes errors that resolve by themselves: a missing object (404), a conflicting
-/// write (409) and an exhausted budget (429).
+/// again. That excludes errors that resolve by themselves: a missing object (404), a concurrent
+/// write (409), and too many requests or an eviction that the disruption budget forbids (429).
 pub(crate) fn is_rejected(status: &Status) -> bool {
     (400..500).contains(&status.code) && !matches!(status.code, 404 | 409 | 429)
 }
@@ -51,7 +51,8 @@ where
 }
 
 /// Sends the unchanged status of a cluster through admission, as this field manager. The dry run
-/// stores nothing.
+/// stores nothing. The policies for `deletionProtection` deny it for certain managers, which shows
+/// that they are in force.
 pub(crate) async fn dry_run_status_update(
     client: &Client,
     object: &MetaStoreCluster,

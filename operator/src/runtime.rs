@@ -126,8 +126,8 @@ where
         .graceful_shutdown_on(shutdown_signal())
 }
 
-/// Runs a controller until it shuts down. The error policy has already logged each error, so this
-/// only adds a debug line, whose text is the argument `retry`.
+/// Runs a controller until it shuts down. The controller's `error_policy` has already logged each
+/// failed pass, so this only adds a debug line, whose text is the argument `retry`.
 pub(crate) async fn drive_controller<T, E: Display>(
     controller: impl Stream<Item = Result<T, E>>,
     retry: &str,

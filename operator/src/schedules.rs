@@ -1,6 +1,9 @@
 //! The controller for MetaStoreBackupSchedules. It creates a MetaStoreBackup whenever one is due,
 //! creates the copies that the schedule requests, and deletes expired backups, each after its file.
 //! The controller for backups does the actual work for each backup.
+//!
+//! A backup is *superseded* if the destination of its schedule was changed before it had written
+//! its file. It may never succeed, so the schedule deletes it and starts another one.
 
 mod references;
 mod retention;
@@ -52,6 +55,7 @@ const DELETION_REQUEUE: u64 = 15;
 
 struct Context {
     jobs: Arc<JobContext>,
+    /// The caches that show which backups are still needed for restores.
     restores: Arc<RestoreCaches>,
 }
 
@@ -107,6 +111,9 @@ async fn reconcile(
     let copy_states: Vec<_> = copies.iter().map(to_scheduled_backup).collect();
     let all_states: [&[ScheduledBackup]; 2] = [&states, &copy_states];
 
+    // `condition` becomes `BackupHealthy`. It starts from the results of the backups, and the
+    // problems that are found below replace it. `rejection` is a write that the API server has
+    // rejected.
     let mut status = schedule.status.clone().unwrap_or_default();
     let condition = schedule_condition(&states, now.as_second());
     let mut condition = with_blocked_backup(condition, backups.iter().chain(&copies));
@@ -157,6 +164,7 @@ async fn reconcile(
         }
     }
 
+    // A superseded backup has no file, so no Job is started for it.
     expired.retain(|backup| !is_superseded(&schedule, backup));
     let deletions = delete_expired(&schedule, expired, &all, all_states, &context).await?;
     if deletions.is_in_progress {
@@ -176,8 +184,8 @@ async fn reconcile(
     Ok(Action::requeue(Duration::from_secs(pause)))
 }
 
-/// Creates the next copy of a backup, if one is due. Returns the problem if the API server rejects
-/// it.
+/// Creates the next copy of a backup, if one is due. The last argument has the states of the
+/// backups, and those of the copies. Returns the problem if the API server rejects the copy.
 async fn copy_next(
     api: &Api<MetaStoreBackup>,
     schedule: &MetaStoreBackupSchedule,
@@ -222,17 +230,19 @@ fn with_missing_cluster(condition: ConditionUpdate) -> ConditionUpdate {
 fn requeue_interval(remaining: i64) -> u64 {
     let remaining = u64::try_from(remaining).unwrap_or_default();
     match remaining {
+        // A backup is due already. Its changes trigger the next pass, so this one need not come
+        // back sooner.
         0 => RESYNC_INTERVAL,
         remaining => remaining.min(RESYNC_INTERVAL),
     }
 }
 
-/// Returns the scheduled time of a backup that is due now, and its number as a replacement
-/// ([`ScheduledBackup::replacement`]), which is 0 for a regular backup. `next` is the next time of
-/// the cron expression.
+/// Returns the scheduled time of a backup that is due now, and a number: 0 for a regular backup,
+/// and for a replacement the count of consecutive replacements ([`ScheduledBackup::replacement`]).
+/// `next` is the next time of the cron expression.
 ///
-/// Besides at that time, a backup is due if the last one is superseded by a changed spec, or if the
-/// change archive needs a new backup to continue from.
+/// Besides at that time, a backup is due if the last one is superseded, or if the change archive
+/// cannot continue and needs a replacement.
 fn due_backup(
     schedule: &MetaStoreBackupSchedule,
     backups: &[MetaStoreBackup],
@@ -253,6 +263,7 @@ fn due_backup(
         return Some((next, 0));
     }
 
+    // Only a schedule with a change archive needs replacements.
     schedule.spec.continuous.as_ref()?;
     let due_at = change_archive::replacement_due_at(backups)?;
     if due_at > now {

@@ -37,7 +37,8 @@ pub(crate) use tasks::{record_tasks, update_task_status};
 /// together with any other change.
 const VOLATILE_UPDATE_INTERVAL: i64 = 30;
 
-/// Writes the status if it has changed. Returns the cluster with the stored status.
+/// Writes the status if it has changed, except that a change of only the volatile fields may wait.
+/// Returns the cluster with the stored status.
 pub(crate) async fn write_cluster_status(
     client: Client,
     object: &MetaStoreCluster,
@@ -63,6 +64,8 @@ pub(crate) async fn write_cluster_status(
     object.metadata.managed_fields = None;
     let mut stored = write_status(client, &object).await?;
 
+    // If the API server has dropped the countdowns of stranded members, the result gets them back,
+    // so that the caller can remember them in memory.
     let status = stored.status.get_or_insert_default();
     if status.stranded_volumes.is_empty() && !stranded_volumes.is_empty() {
         tracing::warn!(
@@ -137,8 +140,9 @@ fn status(
             observed.restoration.as_ref(),
             now,
         ),
-        // While the initial data is being restored, an earlier selection is not kept, because the
-        // user may have corrected the source.
+        // This is the file that a Job has found when it searched for the newest backup. It stays
+        // after the Job is gone, except while the initial data is being restored, because the user
+        // may have corrected the source.
         selected_backup: observed.selected_backup.clone().or_else(|| {
             let before = before.selected_backup.clone();
             before.filter(|_| observed.restoration.is_none())
@@ -159,6 +163,7 @@ fn status(
             before.certificate_issuer.clone()
         },
         certificates: certificates(outcome),
+        // This is true as long as TLS is requested and no member uses it yet.
         tls_pending: tls_rollout::is_pending(observed),
         rollout: Some(RolloutStatus {
             used_approvals: used_approvals(observed),
@@ -166,11 +171,13 @@ fn status(
         }),
         task_history: before.task_history.clone(),
         compaction: before.compaction.clone(),
+        // These samples of revisions with their times are needed for a compaction by time.
         revisions: history_retention::revisions_to_record(observed)
             .into_iter()
             .filter_map(revision_status)
             .collect(),
         revision: Some(observed.last_known_revision()).filter(|revision| *revision > 0),
+        // This is the oldest version that a pod runs.
         version: observation
             .versions
             .values()
@@ -189,7 +196,8 @@ fn status(
     }
 }
 
-/// Returns all conditions of the cluster. `Ready` follows from the others and comes last.
+/// Returns all conditions of the cluster. The summary conditions, such as `Ready`, follow from the
+/// others and come last.
 fn all_conditions(
     before: &[Condition],
     observation: &Observation,
@@ -201,6 +209,7 @@ fn all_conditions(
     let generation = input.observed.cluster.generation;
     let cluster_conditions = conditions(input, plan);
     let readiness = Readiness::of_cluster(input, plan, &cluster_conditions);
+    // A cluster is not ready if its `deletionProtection` is requested but not in force.
     let readiness = readiness.requiring(observation.protection.as_ref());
 
     let additional = [
@@ -222,8 +231,8 @@ fn certificates(outcome: &Outcome) -> Vec<CertificateStatus> {
     let statuses = validities.into_iter().map(|validity| CertificateStatus {
         secret: validity.secret,
         file: validity.file.into(),
-        // A certificate without an expiry has the last second of the year 9999, which is out of
-        // range.
+        // A certificate without an expiry has the last second of the year 9999, which `Timestamp`
+        // cannot represent.
         not_after: Time(
             Timestamp::from_second(validity.not_after.min(Timestamp::MAX.as_second()))
                 .unwrap_or_default(),
@@ -233,7 +242,7 @@ fn certificates(outcome: &Outcome) -> Vec<CertificateStatus> {
 }
 
 /// Returns the status of a running migration. A new revision means that the source has received a
-/// write.
+/// write, so `last_write_time` becomes `now`.
 fn migration_status(
     before: Option<&MigrationStatus>,
     restoration: Option<&RestoreProgress>,
@@ -345,6 +354,7 @@ fn member_status(
     }
 }
 
+/// Returns the operation in progress, such as a rollout, with its start and its last step.
 fn operation_status(
     before: &MetaStoreClusterStatus,
     observation: &Observation,

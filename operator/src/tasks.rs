@@ -23,7 +23,8 @@ use crate::namespace_lease::NamespaceLeases;
 use crate::observe::{created, finished_at, history_of, rejection};
 use crate::runtime::{drive_controller, new_controller};
 
-/// Interval of reconcile passes for an unfinished task, whose cluster may be deleted.
+/// Interval of reconcile passes for an unfinished task. They are needed because the deletion of its
+/// cluster triggers none.
 const REQUEUE_INTERVAL: Duration = Duration::from_secs(60);
 /// Pause before an expired task is checked again, if its cluster has not recorded its end yet.
 const RECORD_PERIOD: Duration = Duration::from_secs(5);
@@ -53,15 +54,16 @@ async fn reconcile(task: Arc<MetaStoreTask>, client: Arc<Client>) -> kube::Resul
         return Ok(Action::requeue(Duration::from_secs(seconds)));
     }
 
-    // The cluster is read from the API server, because the watches of different kinds can arrive in
-    // any order.
+    // The cluster is read from the API server. A cache could still lack a cluster that was created
+    // together with the task, which would then be rejected.
     let clusters: Api<MetaStoreCluster> = Api::namespaced(Client::clone(&client), &namespace);
     let cluster = clusters.get_opt(&task.spec.cluster_name).await?;
     let cluster = cluster
         .as_ref()
         .map(|cluster| (created(cluster), history_of(cluster)));
 
-    // The task has finished and expired.
+    // The task has finished and expired. It is deleted only after the task history has recorded its
+    // end, so that the same manifest does not run again.
     if remaining.is_some() {
         if cluster.is_some_and(|(_, history)| !history::can_delete(history, &task)) {
             return Ok(Action::requeue(RECORD_PERIOD));
@@ -71,6 +73,8 @@ async fn reconcile(task: Arc<MetaStoreTask>, client: Arc<Client>) -> kube::Resul
         return Ok(Action::await_change());
     }
 
+    // An unfinished task is rejected if its cluster is missing or newer than the task, or if it has
+    // run before.
     if let Some(condition) = rejection(&task, cluster) {
         let finished = finished_task(&task, condition, &now);
         write_status(Client::clone(&client), &finished).await?;

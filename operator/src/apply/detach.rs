@@ -16,7 +16,9 @@ use super::writes::random_token_key;
 use super::{claims, stateful_set};
 use crate::observe::{TOKEN_KEY, active_task};
 
-/// Creates the Job that gives the first member's data a new identity.
+/// Creates the Job that gives the first member's data a new identity, with `incarnation` as the
+/// incarnation of the result. The error `Outdated` says that the task is not the active one in the
+/// observation.
 pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let task = active_task(&pass.observation.tasks).ok_or(Error::Outdated)?;
     let request = task.spec.detach_copy.as_ref().ok_or(Error::Outdated)?;
@@ -27,11 +29,15 @@ pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<
 }
 
 /// Replaces what a copy still shares with the original, and then marks the claims as the copy's
-/// own. No pod runs meanwhile, so an interrupted step is simply repeated.
+/// own, by writing its host names into an annotation. No pod runs meanwhile, so an interrupted step
+/// is simply repeated.
 pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
     let observed = pass.observed();
+    // The claims are marked last. Once one of them is, `is_copy` is false, and a repeated step only
+    // marks the others.
     if is_copy(observed) {
-        // A copied StatefulSet has the URLs of the original in its flags.
+        // A copied StatefulSet has the URLs of the original in its flags. So it gets the template
+        // that results from the copy's spec.
         stateful_set::set_template(pass, None).await?;
         replace_cas(pass).await?;
         replace_token_key(pass).await?;

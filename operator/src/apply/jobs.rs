@@ -14,8 +14,9 @@ use super::objects::{apply, ignore_not_found, precondition_uid};
 use crate::observe::next_job_pod;
 use crate::rejection::creation_rejection;
 
-/// Creates a Job. If the namespace admits the Job's pod only with the resources of a member, the
-/// Job gets those resources.
+/// Creates a Job. Its pod normally requests few resources. If a dry run shows that the namespace
+/// rejects such a pod, for example because of a minimum in a LimitRange, the Job may get the
+/// resources of a member instead.
 pub(crate) async fn create_job(
     client: Client,
     cluster: &ClusterObject,
@@ -61,6 +62,8 @@ pub(crate) async fn change_job(
             ignore_not_found(jobs.delete(&change.job, &parameters).await)
         }
         JobAction::Suspend { results } => {
+            // Suspending a Job deletes its pod, which a sidecar has kept running. The results of
+            // its containers would be lost with it, so they are saved in an annotation.
             let metadata =
                 json!({ "uid": change.uid, "annotations": { RESULTS_ANNOTATION: results } });
             let patch = Patch::Merge(json!({ "metadata": metadata, "spec": { "suspend": true } }));

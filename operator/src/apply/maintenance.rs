@@ -44,7 +44,7 @@ pub(super) async fn disarm_alarm(pass: &Pass<'_>, alarm: Alarm) -> Result<(), Er
 }
 
 /// Records the result of a step in the status. It tries again if another client has changed the
-/// object meanwhile, because a step without a record would be repeated.
+/// object meanwhile, because a later pass would repeat a step that the status does not show.
 async fn record_in_status(
     pass: &Pass<'_>,
     change: impl Fn(&mut MetaStoreClusterStatus),

@@ -21,7 +21,8 @@ pub(super) async fn add_learner(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(),
     Ok(pass.observation.members.add_learner(&url).await?)
 }
 
-/// Changes the peer URL of a member to `https`.
+/// Changes the peer URL of a member to `https`. This is a step of enabling TLS in a running
+/// cluster.
 pub(super) async fn update_peer_url(
     pass: &Pass<'_>,
     ordinal: Ordinal,
@@ -33,8 +34,9 @@ pub(super) async fn update_peer_url(
 }
 
 /// Removes a member. It first tightens the PodDisruptionBudget to what the remaining members need,
-/// so that none of them is evicted meanwhile. If a pod was evicted between the observation and that
-/// change, the step fails and the cluster is observed again.
+/// so that none of them is evicted meanwhile. If another member's pod was evicted between the
+/// observation and that change, the removal may no longer be safe. The step then fails with
+/// `Outdated`, and the cluster is observed again.
 pub(super) async fn remove(pass: &Pass<'_>, member: u64) -> Result<(), Error> {
     let input = pass.outcome.plan_input(pass.observation);
     if let Some(budget) = budget_after_removal(input, member) {

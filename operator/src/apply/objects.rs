@@ -46,8 +46,9 @@ pub(super) async fn remove(
     Ok(())
 }
 
-/// Returns the metadata of the existing object with this kind and name, or an error if it does not
-/// belong to the cluster.
+/// Returns the metadata of the existing object with the kind and name of `object`; `None` if there
+/// is none. If it has neither the same owner nor the label of the same cluster, the result is an
+/// error like the API server's `AlreadyExists`, which callers report as a conflict.
 async fn owned_object(client: Client, object: &Value) -> kube::Result<Option<ObjectMeta>> {
     let existing = Reader::new(client).metadata(object).await?;
     if existing
@@ -77,10 +78,10 @@ pub(super) async fn apply_object(client: Client, object: &Value) -> kube::Result
 
     let mut desired = object.clone();
     let mut parameters = PatchParams::apply(FIELD_MANAGER);
-    // The apply is forced only for the object that was just found to have the right owner. So an
-    // object that another client creates meanwhile is not overwritten. Creating the object with a
-    // POST would also prevent that, but later applies could not remove the fields that the POST has
-    // set.
+    // A forced apply takes over fields that other clients have set. It is used only for the object
+    // that was just found to have the right owner, which the UID ensures. So an object that another
+    // client creates meanwhile is not overwritten. Creating the object with a POST would also
+    // prevent that, but later applies could not remove the fields that the POST has set.
     if let Some(existing) = existing {
         desired["metadata"]["uid"] = json!(existing.uid);
         parameters = parameters.force();

@@ -22,7 +22,8 @@ use crate::observe::{Certificates, Observation};
 pub(crate) struct Outcome {
     /// The cluster's certificates, including those that were just issued.
     pub(crate) tls: Certificates,
-    /// The condition that describes the certificates; `None` if the cluster gets no such condition.
+    /// The condition `CertificatesReady`; `None` without TLS, and while a new cluster waits for
+    /// names that are taken.
     pub(crate) tls_condition: Option<ConditionUpdate>,
     /// The StatefulSet as it was stored, if this pass has applied its template again to revert the
     /// changes of other clients.
@@ -44,7 +45,8 @@ impl Outcome {
         self.restored_set.as_ref().or(observation.set.as_ref())
     }
 
-    /// Adds the object that the step could not create or change, if there is one.
+    /// Adds a conflict for the object that the step could not create or change, if there is one, so
+    /// that the status reports it.
     pub(crate) fn with_rejected_step(mut self, conflict: Option<ObjectConflict>) -> Self {
         self.rejections.conflicts.extend(conflict);
         self

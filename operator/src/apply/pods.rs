@@ -17,7 +17,7 @@ use crate::observe::is_ready;
 
 /// Sets the annotations for which a pod with an empty volume waits. They say whether its member
 /// founds a new cluster or joins the existing one, and with which other members. `pod` is the UID
-/// of the pod.
+/// of the pod, and `volume` is the ID of the blank volume on which it may start its member.
 pub(super) async fn assign_volume(
     pass: &Pass<'_>,
     ordinal: Ordinal,
@@ -40,13 +40,14 @@ pub(super) async fn assign_volume(
     pass.patch::<Pod>(&observed.name_of(ordinal), patch).await
 }
 
-/// Ends a pod, so that it restarts from the current template.
+/// Ends a pod, so that it restarts from the current template. It normally evicts the pod, which
+/// respects the PodDisruptionBudget.
 pub(super) async fn restart(pass: &Pass<'_>, ordinal: Ordinal, uid: &str) -> kube::Result<()> {
     let pods: Api<Pod> = pass.api();
     let name = pass.observed().name_of(ordinal);
 
-    // While the PodDisruptionBudget is short of ready pods, it refuses all evictions, even those
-    // that would bring the quorum back. So a pod that is not ready is then deleted instead.
+    // If fewer pods are ready than the PodDisruptionBudget requires, it refuses all evictions, even
+    // those that would bring the quorum back. So a pod that is not ready is then deleted instead.
     if budget::is_short(pass.observed()) {
         let pod = pods.get(&name).await?;
         if !is_ready(&pod) {

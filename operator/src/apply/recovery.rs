@@ -26,10 +26,13 @@ pub(super) async fn record_survivor(
     .await
 }
 
-/// Creates the isolation pod. It has a scheduling gate, so it does not start yet.
+/// Creates the isolation pod, from the template that all members ran last if that is stored. It has
+/// a scheduling gate, so it does not start yet.
 pub(super) async fn create_isolation_pod(pass: &Pass<'_>, survivor: Ordinal) -> kube::Result<()> {
     let template = last_stable_template(pass.client(), pass.observed()).await?;
     let task = pass.observed().task.as_ref();
+    // The task may request a number that is added to the revision, so that clients with a cache
+    // read all data again.
     let bump = task.and_then(|task| task.spec.recover_quorum.as_ref()?.revision_bump);
     let pod = isolation_pod(pass.cluster(), survivor, template, bump);
     apply(pass.client(), &pod).await

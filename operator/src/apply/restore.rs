@@ -25,8 +25,9 @@ pub(super) async fn restore_initial_data(pass: &Pass<'_>) -> kube::Result<()> {
     apply_all(pass, &objects).await
 }
 
-/// Returns the user as which members authenticate the operator, or an error if its certificate has
-/// no name.
+/// Returns the user as which members authenticate the operator. The Job gives that user its
+/// permissions in the restored data. If the certificate has no common name, the error has the form
+/// of a rejection by the API server, so that it is reported as one.
 pub(super) fn operator_user(pass: &Pass<'_>) -> kube::Result<String> {
     restored_operator_user(pass.cluster(), &pass.outcome.tls).map_err(|error| {
         let status = Status::failure(&error, "Invalid").with_code(422);
@@ -40,7 +41,8 @@ pub(super) async fn switch_over(pass: &Pass<'_>, pod: &str) -> kube::Result<()> 
     pass.patch::<Pod>(pod, patch).await
 }
 
-/// Creates the Job that tests whether a backup can replace the cluster's data.
+/// Creates the Job that tests whether a backup can replace the cluster's data. `incarnation` is the
+/// one that the restored data will have.
 pub(super) async fn try_restore(pass: &Pass<'_>, incarnation: i64) -> Result<(), Error> {
     let observed = pass.observed();
     let operator = operator_user(pass)?;
@@ -63,7 +65,8 @@ pub(super) async fn prepare_restore(pass: &Pass<'_>, incarnation: i64) -> Result
 }
 
 /// Returns the task of an in-place restore, its source and its backup, if a Job for it can start.
-/// `progress` selects the Job: the trial, or the restore itself.
+/// `progress` selects the Job: the trial, or the restore itself. Otherwise the step does not fit
+/// the observation, and the error is `Outdated`.
 fn ready_backup<'a>(
     pass: &'a Pass<'_>,
     progress: fn(&InPlaceRestore) -> &RestoreProgress,
@@ -105,9 +108,10 @@ pub(super) async fn record_restored_data(
     .await
 }
 
-/// Resets what the status has recorded about the former data. The first member's volume is recorded
-/// without founders, so that no new cluster is bootstrapped on it. The other volumes are assigned
-/// when their pods have reported them as empty.
+/// Resets what the status has recorded about the former data. `volume` is the ID of the first
+/// member's volume, which has the restored data. It is recorded without a number of founders, so
+/// that no new cluster is bootstrapped on it. The other volumes are recorded later, when their pods
+/// have reported them as empty.
 fn reset_status(status: &mut MetaStoreClusterStatus, incarnation: i64, volume: &str) {
     status.incarnation = Some(incarnation);
     status.volumes = vec![VolumeStatus {

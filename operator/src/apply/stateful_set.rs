@@ -12,7 +12,8 @@ use super::objects::apply;
 use super::pass::Pass;
 use super::stored_templates::last_stable_template;
 
-/// Creates the StatefulSet, from the template that all members ran last if there is one.
+/// Creates the StatefulSet, from the template that all members ran last if there is one. Its pods
+/// use the current incarnation of the data, and none is halted.
 pub(super) async fn create(pass: &Pass<'_>, replicas: i32) -> kube::Result<()> {
     let observed = pass.observed();
     let mut set = stateful_set(&observed.cluster, replicas);
@@ -30,7 +31,8 @@ pub(super) async fn scale(pass: &Pass<'_>, replicas: i32) -> Result<(), Error> {
     patch(pass, json!({ "replicas": replicas, "ordinals": null })).await
 }
 
-/// Reduces the StatefulSet to the pod of one ordinal, until the next call of [`scale`].
+/// Reduces the StatefulSet to the pod of one ordinal, until the next call of [`scale`]. A recovery
+/// does this so that the survivor gets its node before any other pod does.
 pub(super) async fn keep_only(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(), Error> {
     patch(
         pass,
@@ -56,6 +58,8 @@ pub(super) fn with_template(
     template: Option<Value>,
 ) -> Value {
     let current = observed.set.as_ref();
+    // In the observation, `replicas` is the ordinal after the last pod, and `first` that of the
+    // first pod.
     let replicas = current.map_or(0, |set| set.replicas - set.first);
     let mut desired = stateful_set(&observed.cluster, replicas);
     desired["metadata"]["resourceVersion"] = json!(set.resource_version());
@@ -103,14 +107,16 @@ pub(super) async fn set_halted_member(
     patch(pass, json!({ "template": template })).await
 }
 
-/// Deletes the StatefulSet but not its pods, in order to recreate it.
+/// Deletes the StatefulSet but not its pods, in order to recreate it with other values in its
+/// immutable fields.
 pub(super) async fn orphan_pods(
     pass: &Pass<'_>,
     between_writes: impl FnOnce(),
 ) -> Result<(), Error> {
     let set = pass.set().ok_or(Error::Outdated)?;
-    // The intention is recorded before the deletion. After a crash, the next operator must know
-    // that the StatefulSet has to be recreated.
+    // The intention is recorded before the deletion: `let_go` in the status has the UID of this
+    // StatefulSet. After a crash, the next operator must know that the StatefulSet has to be
+    // recreated.
     pass.update_status(|status| status.let_go = set.uid())
         .await?;
     between_writes();

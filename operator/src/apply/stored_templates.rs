@@ -36,7 +36,8 @@ pub(super) async fn load_template(
 }
 
 /// Removes the request for a restart that a template had when it was stored. Otherwise that old
-/// request would replace a later one in the StatefulSet, and count as a new request.
+/// request would replace a later one in the StatefulSet, and count as a new request. The annotation
+/// stays if its value comes from the cluster's spec, because it is then no request.
 fn without_restart_request(cluster: &ClusterObject, mut template: Value) -> Value {
     if let Some(annotations) = template["metadata"]["annotations"].as_object_mut() {
         annotations.retain(|name, value| {

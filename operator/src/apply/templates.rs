@@ -1,7 +1,7 @@
 //! Executes the steps and writes that concern a cluster's pod template: storing the one that all
 //! members have run, returning to it after a failed rollout, and reverting the changes of other
 //! clients. A parameter `template: &str` is the hash of a template, under which
-//! `stored_templates.rs` finds it.
+//! `stored_templates.rs` finds it. `between_writes` lets tests simulate a crash.
 
 use k8s_openapi::api::apps::v1::{ControllerRevision, StatefulSet};
 use k8s_openapi::apimachinery::pkg::runtime::RawExtension;
@@ -21,10 +21,11 @@ use crate::observe::{KnownObjects, Observation};
 use crate::runtime::FIELD_MANAGER;
 
 /// Applies the StatefulSet's template again, to revert changes that another client has made. The
-/// hash of the template does not reveal such changes, and failed pods would restart from the
-/// changed template. Fields that other clients have added remain.
+/// hash in the template's annotation does not reveal such changes, and failed pods would restart
+/// from the changed template. Fields that other clients have added remain.
 ///
-/// Returns the stored StatefulSet; `None` if the template is unknown.
+/// `source` says whether the right template results from the spec, or is the stored one that all
+/// members ran last. Returns the resulting StatefulSet; `None` if that stored template is missing.
 pub(super) async fn restore_template(
     client: Client,
     observation: &Observation,
@@ -56,6 +57,7 @@ pub(super) async fn restore_template(
             "reverted changes of another client to a StatefulSet"
         );
     }
+    // This generation of the StatefulSet needs no further check.
     known.sets.record(set.uid().unwrap_or_default(), generation);
     Ok(Some(stored))
 }

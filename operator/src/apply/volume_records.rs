@@ -1,5 +1,6 @@
-//! Executes the steps that record the members' volumes in the status of a cluster. The record says
-//! on which volumes a new cluster may be bootstrapped.
+//! Executes the steps that record the members' volumes in the status of a cluster. A volume is
+//! known by the ID that it generated when it was empty. The record says on which volumes a new
+//! cluster may be bootstrapped: those with `founders`, the number of initial members.
 
 use metastore_crd::{MetaStoreClusterStatus, VolumeStatus};
 use metastore_plan::Ordinal;

@@ -27,7 +27,8 @@ use super::templates::restore_template;
 use crate::observe::{Certificates, KnownObjects, Observation, TOKEN_KEY, identity};
 use crate::secret::new_secret;
 
-/// This many letters and digits contain 571 random bits, more than the longest supported hash has.
+/// The length of the key with which members sign JWTs. This many letters and digits contain 571
+/// random bits, more than the longest supported hash has.
 const TOKEN_KEY_LENGTH: usize = 96;
 
 /// Executes all writes, and returns their outcome. `tls` has the certificates that were read before
@@ -47,6 +48,8 @@ pub(crate) async fn execute_writes(
         ..Outcome::default()
     };
 
+    // `rotated` collects the phases that CAs enter in this pass, which the observation does not
+    // show yet.
     let mut rotated = BTreeMap::new();
     for write in writes {
         let result = execute_write(
@@ -64,6 +67,7 @@ pub(crate) async fn execute_writes(
         }
     }
 
+    // The condition of the certificates reports a running CA rotation, and otherwise their state.
     if needs_certificates(observed) {
         let rotations = ca_rotations(cluster, &observation.objects, &rotated);
         // A rotation is paused while the issuer is being changed.
@@ -95,6 +99,8 @@ async fn execute_write(
             write_certificate(client, object, cluster, tls, write, known).await
         }
         Write::ForOtherIssuer(write) => {
+            // During a change of the issuer, the operator also maintains the certificates of the
+            // second issuer: first the next one, and later the former one.
             let other = cluster.with_other_issuer().zip(tls.other.as_deref_mut());
             let (cluster, tls) = other.ok_or(Error::Outdated)?;
             write_certificate(client, object, &cluster, tls, write, known).await
@@ -111,6 +117,8 @@ async fn execute_write(
             Ok(())
         }
         Write::ApplyIfKnown(desired) => {
+            // Kubernetes may not know the kind, such as one of the Prometheus operator. That is no
+            // error.
             let stored = apply_if_known(client, desired).await?;
             known.applied.record(desired, stored.as_ref());
             Ok(())
@@ -147,6 +155,7 @@ async fn write_certificate(
         Write::CreateCa { kind } => create_ca(client, object, cluster, tls, *kind).await,
         Write::IssueCertificate(desired) => issue_certificate(client, cluster, tls, desired).await,
         Write::RequestCertificate(desired) => {
+            // If Kubernetes does not know the kind `Certificate`, cert-manager is not installed.
             let stored = apply_if_known(client, desired).await?;
             tls.lacks_cert_manager |= stored.is_none();
             known.applied.record(desired, stored.as_ref());
@@ -167,8 +176,8 @@ async fn create_token_key(client: Client, cluster: &ClusterObject, name: &str) -
     created.map(drop)
 }
 
-/// Records a write that the API server rejected. Other errors, such as an unreachable API server,
-/// end the pass.
+/// Records a write that the API server has rejected, or a certificate that could not be generated.
+/// Other errors, such as an unreachable API server, are returned and end the pass.
 fn record_failure(
     outcome: &mut Outcome,
     cluster: &ClusterObject,
@@ -176,13 +185,15 @@ fn record_failure(
     error: Error,
 ) -> Result<(), Error> {
     match (write, &error) {
-        // A rejection, for example by a quota or a webhook without support for dry runs, must not
-        // prevent repairs.
+        // The dry run of an expansion may be rejected, for example by a quota or a webhook without
+        // support for dry runs. That is noted apart from the conflicts, and must not prevent the
+        // steps that restore failed members.
         (Write::CheckExpansion { .. }, Error::Kubernetes(kube::Error::Api(status))) => {
             outcome.rejections.expansion = Some(status.message.clone());
             return Ok(());
         }
-        // A conflicting write or a missing permission must not prevent repairs either.
+        // A concurrent change of the StatefulSet, or a missing permission, must not prevent those
+        // steps either.
         (Write::RestoreTemplate(_), Error::Kubernetes(kube::Error::Api(status))) => {
             tracing::debug!(
                 error = status.message,
@@ -205,7 +216,7 @@ fn record_failure(
     };
 
     // A CA or certificate that could not be created is also noted with the other certificates of
-    // its issuer.
+    // its issuer, from which their condition is derived.
     let (tls, write) = match write {
         Write::ForOtherIssuer(write) => (outcome.tls.other.as_deref_mut(), &**write),
         write => (Some(&mut outcome.tls), write),

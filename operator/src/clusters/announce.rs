@@ -9,7 +9,8 @@ use metastore_plan::{ObservedCluster, Reason};
 use super::Context;
 use crate::events::publish;
 
-/// Publishes an event for each planned deletion whose time is not in the cluster's status yet.
+/// Publishes an event for each planned deletion whose time is not in the cluster's status yet. So
+/// each time is announced only once.
 pub(super) async fn announce_deletions(
     context: &Context,
     object: &MetaStoreCluster,

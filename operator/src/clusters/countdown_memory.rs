@@ -1,7 +1,7 @@
 //! Remembers `status.strandedVolumes` between the reconcile passes of a cluster, in case the API
 //! server does not store it. That field holds the countdowns of stranded members. The API server
-//! drops it if the CRDs are older than the operator, and no stranded member is rebuilt unless a
-//! later pass finds its countdown again.
+//! drops it if the CRDs are older than the operator. Each pass would then start the countdowns
+//! again, so that none would ever end.
 
 use std::collections::HashMap;
 

@@ -30,20 +30,20 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// A cluster that had nothing to do when it was last checked.
 pub(super) struct IdleCluster {
     members: MemberClient,
-    /// The state of each member at that time.
+    /// The state that each member reported at that time. All values are `Some`.
     statuses: Vec<Option<StatusResponse>>,
-    /// The versions of the cluster's objects that the operator does not watch, so that their
-    /// changes cause no event.
+    /// The versions of those objects of the cluster that the operator does not watch. Their changes
+    /// trigger no pass, so each check compares these versions.
     unwatched: ObjectVersions,
-    /// Until this time, the watched objects are not checked as long as the members remain in the
-    /// same state.
+    /// Until this time the cluster is *settled*: a check asks only one member, and does not look at
+    /// the watched objects unless that member's state has changed.
     settled_until: Instant,
 }
 
 impl IdleCluster {
     /// Returns the state to remember after a pass if the cluster is idle. Returns `None` if the
-    /// pass had something to do, or if a user is expected to correct something that causes no
-    /// event.
+    /// pass had something to do, or if a user is expected to correct something whose change
+    /// triggers no pass: a conflict, a missing policy for `deletionProtection`, or a certificate.
     pub(super) async fn after_pass(
         context: &Context,
         observation: &Observation,
@@ -53,8 +53,8 @@ impl IdleCluster {
     ) -> kube::Result<Option<Arc<Self>>> {
         let certificates = outcome.tls_condition.as_ref();
         let certificates = certificates.map_or(Reason::AsWanted, |condition| condition.reason);
-        // A cluster with a stranded member is never idle. The caches lack what decides where that
-        // member could run, and a new node or volume causes no event.
+        // A cluster with a running countdown for a stranded member is never idle. The caches lack
+        // what decides where that member could run, and a new node or volume triggers no pass.
         let mut countdowns = countdowns(&observation.observed).into_values();
         let has_stranded_member = countdowns.any(|countdown| countdown.paused_at.is_none());
         let is_idle = plan.step == Step::NoOp
@@ -66,6 +66,8 @@ impl IdleCluster {
                 .all(|condition| condition.status == Some(true))
             && active_task(&observation.tasks).is_none()
             && outcome.plan_input(observation).conflicts().next().is_none()
+            // The last two reasons are long waits: for old client certificates to expire, and for a
+            // user to approve the next issuer.
             && matches!(
                 certificates,
                 Reason::AsWanted | Reason::FormerCaTrusted | Reason::IssuerUnapproved
@@ -80,8 +82,8 @@ impl IdleCluster {
             .cloned()
             .map(comparable_status);
         let statuses: Vec<_> = statuses.map(Some).collect();
-        // If the cluster waits for something, the end of the wait may depend on the time. Such a
-        // cluster is not settled, so each pass checks all its objects.
+        // A cluster is settled only if it waits for nothing and all members have responded. The end
+        // of a wait may depend on the time, so each pass checks all objects of such a cluster.
         let is_settled = *plan == Plan::idle() && statuses.len() == observation.observed.pods.len();
         // The pause is random, so that the checks of many clusters are spread over the interval.
         let pause = if is_settled {
@@ -105,9 +107,9 @@ impl IdleCluster {
         })))
     }
 
-    /// Returns whether the full check is not due yet, and one member is in the same state as
-    /// before. Asking one member is enough, because each write and each alarm changes the state of
-    /// all members.
+    /// Returns whether the check of all objects is not due yet, and one member is in the same state
+    /// as before. Asking one member is enough, because each write and each alarm changes the state
+    /// of all members. If so, it also closes the connections to the other members.
     async fn is_settled(&self) -> bool {
         if Instant::now() >= self.settled_until {
             return false;
@@ -121,7 +123,8 @@ impl IdleCluster {
     }
 }
 
-/// Returns a status without the required memory, which changes whenever a client connects.
+/// Returns a member's status without the memory that it needs, which changes whenever a client
+/// connects.
 fn comparable_status(status: StatusResponse) -> StatusResponse {
     StatusResponse {
         required_memory: 0,
@@ -130,7 +133,8 @@ fn comparable_status(status: StatusResponse) -> StatusResponse {
 }
 
 /// Checks an idle cluster. It asks one member, and if necessary also observes the other members and
-/// the cluster's objects in the caches.
+/// the cluster's objects in the caches. In the latter case it may write the values in the status
+/// that change continuously.
 ///
 /// Returns the time until the next pass if there is nothing to do. Otherwise it returns `None`, and
 /// the caller runs a full pass that reads everything from the API server, because the caches may be

@@ -54,7 +54,7 @@ pub(super) async fn publish_step(
 
     // Events that differ only in their notes are merged, and only the first note is shown. So each
     // event names the member's pod as its related object, which keeps the events about different
-    // members apart. The pod's UID does the same for a member and its successor.
+    // members apart. The pod's UID also keeps the events about successive pods of one name apart.
     let uid_of = |member: &str| {
         Some(
             observation
@@ -92,6 +92,8 @@ pub(super) async fn publish_warnings(
     input: PlanInput<'_>,
     plan: &Plan,
 ) {
+    // A wait is published only if it has details, which say what the user can do. A conflict is
+    // left out if it is the reason of the plan already.
     let waiting = reason_details(input, plan.reason).filter(|_| plan.step == Step::NoOp);
     let waiting = waiting.map(|note| (ConditionType::Progressing, plan.reason, note));
     let conflict =
@@ -106,6 +108,7 @@ pub(super) async fn publish_warnings(
         publish_warning(context, object, reason, note, "Wait").await;
     }
 
+    // `ready` is a text such as `3/3`, which shows how many members were requested before.
     let status = object.status.as_ref();
     let ready = status.and_then(|status| status.ready.as_deref());
     if let Some(note) = even_members(input.observed, ready) {

@@ -15,7 +15,8 @@ use tonic::transport::Channel;
 
 use super::tls::TlsClient;
 
-/// A connection that has been unused for this long belongs to a member that no longer exists.
+/// A connection that has been unused for this long is closed, because its member probably no longer
+/// exists.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 struct MemberConnection {
@@ -57,7 +58,8 @@ impl ConnectionPool {
         (found.identity == identity).then(|| found.channel.clone())
     }
 
-    /// Keeps a connection open, and closes those that are no longer used.
+    /// Keeps a connection open for later requests, and closes those that have been unused for
+    /// `IDLE_TIMEOUT`.
     pub(super) fn keep(&self, url: &str, identity: Option<u64>, channel: Channel) {
         let used = Instant::now();
         let mut open = self.open.lock();

@@ -27,8 +27,8 @@ enum Relevance {
 pub(super) struct Failures(Option<(Relevance, Status)>);
 
 impl Failures {
-    /// Adds the error of the member at `url`. The message of a failed connection starts with that
-    /// URL.
+    /// Adds the error of the member at `url`, if it is more relevant than the earlier ones. A
+    /// failed connection is recognized by its message, which `MemberClient` starts with that URL.
     pub(super) fn add(&mut self, url: &str, status: Status) {
         let relevance = match status.message() {
             LEARNER_ERROR | NOT_LEADER_ERROR => Relevance::WrongRole,

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::{MemberClient, REQUEST_TIMEOUT};
 
-/// Timeout of requests that process all data. The member continues if they take longer.
+/// Timeout of requests that process all data. If one takes longer, the member still completes it.
 const MAINTENANCE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Error of a compaction to a revision that has been compacted already.
 const COMPACTED_ERROR: &str = "etcdserver: mvcc: required revision has been compacted";
@@ -54,7 +54,8 @@ impl MemberClient {
                 .usage(UsageRequest::default())
                 .await
             {
-                // This is not returned as an error, because an error would close the connection.
+                // This is not returned as an error, because `read_any` would then close the
+                // connection.
                 Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
                 response => Ok(response?.into_inner().groups),
             }

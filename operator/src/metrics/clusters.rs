@@ -235,6 +235,8 @@ impl ClusterMetrics {
         change(self.clusters.lock().entry(cluster).or_default());
     }
 
+    /// Sets the metrics that come from an observation: the numbers of members, and the times of
+    /// backups.
     pub(crate) fn set_members(&self, object: &MetaStoreCluster, observation: &Observation) {
         let counts = STATES.map(|state| members_in_state(&observation.observed, state));
         self.update(object, |state| {
@@ -287,8 +289,9 @@ fn fatal_failure(object: &MetaStoreCluster) -> Option<&'static str> {
         .find_map(|(reason, kind)| (condition.reason == reason.name()).then_some(kind))
 }
 
-/// Returns whether a condition is true; `None` if it is unknown. It is also `None` for a cluster
-/// that is unavailable on purpose, so that no alert fires.
+/// Returns whether a condition is true; `None` if it is unknown. `Available` is also `None` for a
+/// cluster that is unavailable on purpose, so that no alert fires: it is hibernated, which means
+/// that its pods are stopped, or it still receives its data from a migration.
 fn is_true(object: &MetaStoreCluster, condition: ConditionType) -> Option<bool> {
     let status = object.status.as_ref();
     let is_migrating = status.is_some_and(|status| status.migration.is_some());
@@ -298,8 +301,9 @@ fn is_true(object: &MetaStoreCluster, condition: ConditionType) -> Option<bool> 
     condition.is_true_in(object.status.iter().flat_map(|status| &status.conditions))
 }
 
-/// Returns the number of members in a state. Without a quorum all known members count as
-/// unreachable, unless the cluster is hibernated.
+/// Returns the number of members in a state. Without a quorum there is no list of members. All
+/// members that the status has recorded then count as unreachable, unless the cluster is
+/// hibernated.
 fn members_in_state(observed: &ObservedCluster, state: &str) -> f64 {
     let count = match &observed.members {
         Some(members) => members

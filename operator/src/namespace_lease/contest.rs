@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 /// Time between two checks of a Lease that another operator holds.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Time for which the holder may leave a challenge unanswered. A failover between its replicas
-/// takes less.
+/// Time for which the holder may leave a challenge unanswered. It is longer than a replica of the
+/// holder needs to take over from one that has crashed.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which a namespace is managed without its Lease, before the operator tries to use the
 /// Lease again.
@@ -37,7 +37,8 @@ pub(super) struct LeaseState {
 pub(super) enum LeaseAction {
     /// This operator holds the Lease.
     Keep,
-    /// Write this operator as the holder, and remove the challenge.
+    /// Write this operator as the holder, and remove the challenge. This is also how the holder
+    /// answers.
     Take,
     /// Ask the holder whether it still manages the namespace.
     Challenge,
@@ -60,6 +61,8 @@ enum Standing {
 /// Another operator that holds the Lease.
 struct Holder {
     name: String,
+    /// The time of the last renewal in the Lease. A new value is an answer; it is never compared
+    /// with a clock.
     renewed: Option<Timestamp>,
     /// The time since which this operator has seen no answer of the holder.
     silent_since: Instant,
@@ -81,15 +84,17 @@ impl Contest {
         self.standing == Standing::Held
     }
 
-    /// Returns whether this operator may act in the namespace.
+    /// Returns whether this operator may act in the namespace: it holds the Lease, or cannot use
+    /// the Lease at all.
     pub(super) fn may_act(&self) -> bool {
-        // The standing can be unknown even after a check, if the watch has cast doubt on it
-        // meanwhile.
+        // The standing can be unknown even after a check, if the watch has meanwhile reported a
+        // challenge or another holder (`doubt_held`).
         matches!(self.standing, Standing::Held | Standing::Unusable(_))
     }
 
-    /// Returns whether the caller must check the Lease now. Other callers that come during that
-    /// check rely on the last result, if there is one.
+    /// Returns whether the caller must check the Lease now. If so, the next check is postponed, so
+    /// that other callers rely on the last result meanwhile. Without a last result, each caller
+    /// checks.
     pub(super) fn start_check(&mut self, now: Instant) -> bool {
         match &mut self.standing {
             Standing::Unknown => true,
@@ -143,6 +148,8 @@ impl Contest {
             answers: 0,
         };
 
+        // An unchanged time of renewal continues the silence. A new one is an answer, which counts
+        // as consecutive only if it has come in time.
         if let Some(former) = former {
             if former.renewed == lease.renewed {
                 holder.silent_since = former.silent_since;
@@ -161,6 +168,7 @@ impl Contest {
             return;
         }
         self.standing = Standing::Foreign(now + CHECK_INTERVAL);
+        // The holder's time to answer starts with the challenge.
         if action == LeaseAction::Challenge
             && let Some(holder) = &mut self.holder
         {
@@ -182,8 +190,9 @@ impl Contest {
         }
     }
 
-    /// Records that the Lease could not be read or written. This operator then leaves the namespace
-    /// to another one only while that one is known to run.
+    /// Records that the Lease could not be read or written. If another operator holds it and was
+    /// recently seen to run, this one still leaves the namespace to it. Otherwise this one manages
+    /// the namespace without the Lease.
     pub(super) fn record_failure(&mut self, now: Instant) {
         let holder = self.holder.as_ref();
         self.standing = if holder.is_some_and(|holder| now - holder.silent_since < ANSWER_TIMEOUT) {
@@ -193,7 +202,8 @@ impl Contest {
         };
     }
 
-    /// Returns the name of the holder if an event about this cluster is due.
+    /// Returns the name of the holder if an event about this cluster is due, and records that event
+    /// as published.
     pub(super) fn start_report(&mut self, cluster: &str, now: Instant) -> Option<String> {
         self.reported
             .retain(|_, time| now - *time < REPORT_INTERVAL);

@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use crate::observe::Reader;
 
-/// Time after the start of the operator for which no backup is deleted while a cache is not loaded.
-/// It is limited, because a namespace that the operator cannot read must not stop the retention in
-/// the others for good.
+/// For at most this time after the start of the operator, no backup is deleted until all caches are
+/// loaded. The wait is limited, because a namespace that the operator cannot read must not stop the
+/// retention in the others forever.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The cached clusters and tasks of one namespace, or of all.
@@ -67,6 +67,8 @@ impl RestoreCaches {
         let tasks: Vec<MetaStoreTask> = reader.list(namespace, "").await?;
         let backups: Vec<MetaStoreBackup> = reader.list(namespace, "").await?;
 
+        // A cluster refers to the backup that it starts from, an unfinished copy to its original,
+        // and a task to the backup that it restores.
         references.extend(clusters.iter().filter_map(BackupReference::of_cluster));
         references.extend(backups.iter().filter_map(BackupReference::of_copy));
         for task in &tasks {

@@ -85,6 +85,8 @@ pub(super) async fn delete_expired(
     let reader = Reader::new(client.clone());
     let cluster = cluster_for_jobs(&reader, &object, &jobs.member_image, jobs.assigns_ids).await?;
     for backup in expired {
+        // A backup is kept if a restore or a copy needs it, unless it is too late to stop its
+        // deletion.
         if let Some(kept) = kept_backup(backup, all, &references)
             && cancel_deletion(client, backup).await?
         {
@@ -100,7 +102,7 @@ pub(super) async fn delete_expired(
 
 /// Cancels the deletion of a backup that is needed again, by deleting the Job that would delete its
 /// file. Returns whether the backup can be kept. It cannot if that Job is running or has succeeded,
-/// because an object must not promise a file that is gone.
+/// because the object would then remain without its file.
 async fn cancel_deletion(client: &Client, backup: &MetaStoreBackup) -> kube::Result<bool> {
     let namespace = backup.namespace().unwrap_or_default();
     let name = remove_name(&backup.uid().unwrap_or_default());
@@ -122,8 +124,9 @@ async fn cancel_deletion(client: &Client, backup: &MetaStoreBackup) -> kube::Res
     Ok(true)
 }
 
-/// Returns whether an expired backup is kept because it is still needed for a former cluster of the
-/// same name. `cluster_created` is the Unix time at which the current cluster was created.
+/// Returns whether an expired backup is kept because it is one of the last of a former cluster with
+/// the same name. The current cluster may be empty, and its backups must not displace those with
+/// data. `cluster_created` is the Unix time at which the current cluster was created.
 fn is_last_of_former_cluster(
     schedule: &MetaStoreBackupSchedule,
     backup: &MetaStoreBackup,
@@ -155,6 +158,8 @@ pub(super) async fn delete_backup(
         return Ok(rejection_message(created)?.map(file_problem));
     };
 
+    // A Job that is stuck or has failed is replaced if the cluster's settings for pods have
+    // changed.
     if let Some(change) = job.next_change(&JobInputs::for_cluster(cluster), AfterFailure::Retry) {
         change_job(client.clone(), namespace, &change).await?;
     }

@@ -73,7 +73,8 @@ pub(crate) fn unrecorded(task: &MetaStoreTask, now: &Time) -> TaskStatus {
     status
 }
 
-/// Returns the new status of the active task. The first one records its start.
+/// Returns the new status of the active task. The first status of a task records its start time and
+/// its target, such as the member to replace.
 fn status(
     object: &MetaStoreCluster,
     observation: &Observation,
@@ -83,6 +84,8 @@ fn status(
     let before = task.status.clone().unwrap_or_default();
     let started = task::start_task(&observation.observed, &task_state(task));
     let condition = task::task_condition(&observation.observed, &started);
+    // The condition is `Succeeded`, which is unknown until the task has finished. A recovery that
+    // has failed or is refused gets no report about its survivor.
     let is_finished = condition.status.is_some();
     let is_rejected = condition.status == Some(false);
     let survivor = if is_rejected {
@@ -97,6 +100,7 @@ fn status(
         started_at: before.started_at.or_else(|| Some(now.clone())),
         finished_at: is_finished.then(|| now.clone()),
         member_id: started.member.map(|id| format!("{id:016x}")),
+        // This is the UID of the pod whose node the task declares shut down.
         fenced_pod: started.fenced,
         revision: started.revision,
         // This is computed only once, at the start, because later values would include the recovery

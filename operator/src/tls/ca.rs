@@ -43,7 +43,8 @@ pub(crate) struct Ca {
     pub(crate) other: Option<PemKeyPair>,
     /// Cross-signed certificates: the former CA signs the current one, its predecessor signs the
     /// former one, and so on. They let a client that trusts only an earlier CA accept new
-    /// certificates, for many clients load their trusted CAs only when they start.
+    /// certificates. That is needed because many clients load their trusted CAs only when they
+    /// start.
     cross_signed: String,
     /// The rotation request that led to this CA.
     rotated_for: Option<String>,
@@ -55,7 +56,8 @@ pub(crate) struct Ca {
 }
 
 impl Ca {
-    /// Creates the first CA. It also fulfils the current rotation request.
+    /// Creates a CA without a predecessor. It records the current rotation request as fulfilled, so
+    /// that this request does not start a rotation at once.
     pub(crate) fn create(
         name: &str,
         kind: CaKind,
@@ -106,8 +108,9 @@ impl Ca {
         })
     }
 
-    /// Returns the certificates of the trusted CAs. The one that issues certificates comes first,
-    /// so that the text changes when the other one takes over.
+    /// Returns the certificates of the trusted CAs. The one that issues certificates comes first.
+    /// So the text changes when the other one takes over, which makes the operator issue all
+    /// certificates again.
     pub(crate) fn trust_bundle(&self) -> String {
         let other = self
             .other
@@ -130,8 +133,9 @@ impl Ca {
         now: SystemTime,
     ) -> ca_rotation::CaState {
         let until = |end: Option<SystemTime>| end.and_then(|end| end.duration_since(now).ok());
-        // The former CA issued certificates until it cross-signed this one. Clients may use those
-        // until they expire.
+        // The former CA issued certificates until it cross-signed this one, which is the time
+        // `replaced`. Clients may use those certificates until they expire. The CA for peers has no
+        // such clients.
         let replaced = issue::issued_at(&self.cross_signed).filter(|_| self.kind == CaKind::Client);
         ca_rotation::CaState {
             phase: self.phase,
@@ -160,6 +164,7 @@ impl Ca {
                 self.record_request(requested);
             }
             (RotationPhase::ReissueCertificates, Some(next)) => {
+                // The next CA becomes the signer, and the former signer cross-signs it.
                 let cross_signed = issue::cross_sign(&self.signer, &next, now)?;
                 let earlier = self.cross_signed.split_inclusive(CERTIFICATE_END);
                 let chain = std::iter::once(cross_signed.as_str()).chain(earlier);
@@ -167,6 +172,7 @@ impl Ca {
                 self.other = Some(std::mem::replace(&mut self.signer, next));
             }
             (RotationPhase::TrustNewOnly, other) => self.other = other,
+            // The second CA was taken out above, and is dropped here.
             (RotationPhase::Stable | RotationPhase::ReissueCertificates, _) => {}
         }
 
@@ -176,6 +182,8 @@ impl Ca {
 
     /// Returns whether a request is an old one: it led to a former CA, and not to the current one.
     fn is_earlier_request(&self, requested: &str) -> bool {
+        // `request_id` removes the suffix `/now`, with which a user only speeds up the same
+        // rotation.
         let requested = request_id(requested);
         let is_current = self.rotated_for.as_deref().map(request_id) == Some(requested);
         !is_current

@@ -11,7 +11,8 @@ use x509_parser::pem::parse_x509_pem;
 
 /// Maximum length of the chain of cross-signed CAs, through which a client that trusts the oldest
 /// CA accepts certificates of the newest. It is limited because some clients reject much longer
-/// chains. CAs that earlier versions of the operator have created allow only one.
+/// chains. The CAs that earlier versions of the operator have created allow only one cross-signed
+/// CA below them.
 pub(crate) const MAX_CROSS_SIGNED: u8 = 3;
 const CA_LIFETIME: Duration = Duration::from_secs(3650 * 24 * 3600);
 /// Certificates are valid from this long before they are issued, for peers whose clocks are behind.
@@ -32,7 +33,8 @@ pub(crate) struct Subject<'a> {
     pub(crate) lifetime: Duration,
 }
 
-/// Generates a CA. Its subject is unique, since some clients identify CAs by the subject only.
+/// Generates a CA. Its subject includes the time, and so differs from that of its predecessor,
+/// since some clients identify CAs by the subject only.
 pub(crate) fn issue_ca(name: &str, now: SystemTime) -> Result<PemKeyPair, Error> {
     let since = now
         .duration_since(SystemTime::UNIX_EPOCH)

@@ -43,9 +43,10 @@ pub(crate) fn new_certificate(
     Ok(secret)
 }
 
-/// Returns whether a certificate is valid for more than a third of its lifetime, and has the right
-/// names, key and issuer. Without the second check, a member could not restart after a user has
-/// changed the Secret. If `is_paused` is set, only the remaining lifetime counts.
+/// Returns whether the certificate in a Secret can stay. It must have more than a third of its
+/// lifetime left, and the right names, key and issuer. The latter is checked because a user may
+/// have changed the Secret, and a member could then not restart. If `is_paused` is set, only the
+/// remaining lifetime counts.
 pub(crate) fn is_still_valid(
     secret: &Secret,
     desired: &Certificate,

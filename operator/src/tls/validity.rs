@@ -18,7 +18,8 @@ struct Certificate {
     not_after: i64,
 }
 
-/// Returns the validity of `tls.crt` and of `ca.crt`, if the Secret has them.
+/// Returns the validity of the first certificate in `tls.crt`, and of the CA in `ca.crt` that has
+/// issued it, as far as the Secret has them.
 pub(crate) fn validities(secret: &Secret) -> Vec<CertificateValidity> {
     let read = |file| text_value(secret, file).map(|text| certificates(&text));
     let presented = read("tls.crt").unwrap_or_default();
@@ -70,7 +71,7 @@ pub(crate) fn merge_certificates<'a>(texts: impl IntoIterator<Item = &'a str>) -
     merged
 }
 
-/// Returns all valid certificates in a text.
+/// Returns all certificates in a text that can be parsed, whether or not they have expired.
 fn certificates(text: &str) -> Vec<Certificate> {
     let blocks = Pem::iter_from_buffer(text.as_bytes()).filter_map(Result::ok);
     let read = |block: Pem| {

@@ -2,8 +2,9 @@
 //! peer URLs that its running members report. The observation of a cluster applies this to each
 //! list of members.
 //!
-//! A copy is normally detected before its members start. This is the last resort for members of
-//! older images on claims without annotations, which have started although they are a copy.
+//! A copy is normally detected before its members start, by the init container or by an annotation
+//! of its claims. This is the last resort for members of older images on claims without that
+//! annotation, which have started although they are a copy.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +18,15 @@ use super::cluster::ordinal;
 pub(crate) type ForeignHosts = BTreeMap<u64, String>;
 
 /// Returns the hosts of the members if all of them are pods of another cluster, and otherwise an
-/// empty map. A single member never counts: it has no peer that it could disturb, and may have been
-/// moved here by hand.
+/// empty map. A cluster with only one member is never reported: that member has no peer that it
+/// could disturb, and may have been moved here by hand.
 pub(crate) fn foreign_hosts(cluster: &ClusterObject, members: &[pb::Member]) -> ForeignHosts {
     let foreign = |member: &pb::Member| {
         let (_, address) = member.peer_urls.first()?.split_once("://")?;
         let (host, _) = address.rsplit_once(':')?;
         let own = ordinal(host.split('.').next()?, &cluster.name);
         let is_own = own.is_some_and(|ordinal| member_host(cluster, ordinal) == host);
+        // A host with `.svc.` is the DNS name of a pod.
         (host.contains(".svc.") && !is_own).then(|| (member.id, host.to_owned()))
     };
     let hosts: Option<ForeignHosts> = members.iter().map(foreign).collect();

@@ -12,8 +12,8 @@ use metastore_plan::Ordinal;
 use metastore_plan::build::USER_ID;
 
 /// Returns whether the pods of a cluster have assigned IDs, according to its StatefulSet, or to the
-/// existing pods if there is no StatefulSet. `assigns_ids` says whether this Kubernetes assigns
-/// them, which determines those of a new cluster.
+/// existing pods if there is no StatefulSet. `assigns_ids` says whether the operator is configured
+/// for a Kubernetes that assigns them; it decides for a new cluster.
 pub(crate) fn has_assigned_ids(
     assigns_ids: bool,
     set: Option<&StatefulSet>,
@@ -27,6 +27,7 @@ pub(crate) fn has_assigned_ids(
     match context.map(|context| context.run_as_user) {
         // The pod names no user, so the ID is assigned: OpenShift adds it to the containers.
         Some(None) => true,
+        // This is the fixed ID that the operator sets.
         Some(Some(USER_ID)) => false,
         // There are no pods, or a policy has set another ID.
         _ => assigns_ids,

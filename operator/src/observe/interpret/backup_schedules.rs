@@ -20,7 +20,7 @@ pub(crate) struct ScheduleSummary {
 }
 
 /// Returns the summary of those `schedules` that name the cluster and are not suspended. A
-/// hibernated cluster has no deadline.
+/// hibernated cluster has no running members to back up, and so has no deadline.
 pub(crate) fn summarize_schedules(
     cluster: &ClusterObject,
     schedules: &[MetaStoreBackupSchedule],

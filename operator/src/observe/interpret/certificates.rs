@@ -27,8 +27,8 @@ use crate::members::ClientIdentity;
 use crate::secret::text_value;
 use crate::tls::{Ca, is_still_valid, not_after, share_certificate, validities};
 
-/// The key under which the Secret with the CAs of both issuers has the CAs that clients trust,
-/// including the operator.
+/// During a change of the issuer, one Secret has the CAs of both issuers. This is the key of the
+/// CAs that clients trust, including the operator.
 pub(crate) const CLIENT_TRUST: &str = "client.crt";
 /// Annotations with which cert-manager records the name, kind and group of a certificate's issuer.
 pub(crate) const ISSUER_ANNOTATIONS: [&str; 3] = [
@@ -52,7 +52,8 @@ pub(crate) struct Certificates {
     pub(crate) conflicts: Vec<ObjectConflict>,
     /// Whether cert-manager is requested but not installed.
     pub(crate) lacks_cert_manager: bool,
-    /// The certificates of the other issuer, while the issuer is being changed.
+    /// The certificates of the second issuer, while the issuer is being changed: first those of the
+    /// next one, and later those of the former one.
     pub(crate) other: Option<Box<Self>>,
 }
 
@@ -61,9 +62,9 @@ impl Certificates {
         self.cas.iter().find(|ca| ca.kind == kind)
     }
 
-    /// Returns whether a certificate is correct and need not be renewed yet. While the cluster is
-    /// paused, a certificate other than the operator's own is renewed only if it is about to
-    /// expire.
+    /// Returns whether a certificate of the operator's own CA is correct and need not be renewed
+    /// yet. It is false with any other issuer. While the cluster is paused, only the remaining
+    /// lifetime counts, except for the operator's own certificate.
     pub(crate) fn is_current(&self, cluster: &ClusterObject, desired: &Certificate) -> bool {
         let secret = self.secrets.get(&desired.secret);
         let Some((secret, issuer)) = secret.zip(self.ca(desired.ca_kind)) else {
@@ -85,7 +86,8 @@ impl Certificates {
         self.secrets.values().flat_map(validities).collect()
     }
 
-    /// Returns whether all certificates exist that the members need.
+    /// Returns whether TLS is enabled, and the certificates for both ports and for the operator
+    /// exist and have not expired.
     pub(crate) fn is_complete(&self, cluster: &ClusterObject) -> bool {
         cluster.spec.tls.enabled && self.errors(cluster).is_empty()
     }
@@ -102,7 +104,8 @@ impl Certificates {
         names.iter().filter_map(message).collect()
     }
 
-    /// Returns which of an issuer's certificates have expired.
+    /// Returns whether the members' certificates have expired, or only the operator's; `None` if
+    /// all are valid.
     pub(crate) fn expired(&self, cluster: &ClusterObject) -> Option<ExpiredCertificates> {
         let names = secrets(cluster);
         let now = SystemTime::now();
@@ -121,8 +124,8 @@ impl Certificates {
     }
 
     /// Returns what the issuer that `cluster` names still has to issue, as messages. An existing
-    /// certificate is not enough: the Secret for clients may have one of another issuer, to which a
-    /// change was cancelled.
+    /// certificate is not enough: the Secret for clients may still have one of another issuer, if a
+    /// change to that issuer was cancelled.
     pub(crate) fn unissued(&self, cluster: &ClusterObject) -> Vec<String> {
         let errors = self.errors(cluster);
         if !errors.is_empty() {
@@ -157,6 +160,7 @@ impl Certificates {
             return Some(issue_failed_condition(&self.conflicts));
         }
 
+        // During a change of the issuer, `missing` lists what the second issuer has not issued yet.
         let next = self.other.as_ref().zip(cluster.with_other_issuer());
         let missing = next.map(|(other, cluster)| {
             if other.lacks_cert_manager {
@@ -177,8 +181,9 @@ impl Certificates {
 
         let now = Timestamp::now().as_second();
         let condition = observed_condition(&errors, &self.validities(), now);
-        // A CA that is shared by clients and peers is reported only for certificates that the user
-        // provides. With cert-manager, members also check the common name of a peer.
+        // If clients and peers share a CA, a client could act as a member. That is reported only
+        // for certificates that the user provides. With cert-manager, members also check the common
+        // name of a peer.
         let is_user_provided =
             cluster.spec.tls.secrets.is_some() && condition.reason == Reason::AsWanted;
         Some(if is_user_provided && self.is_ca_shared(cluster) {

@@ -18,11 +18,13 @@ use metastore_plan::{
 /// them.
 pub(crate) fn cluster(object: &MetaStoreCluster, default_image: &str) -> ClusterObject {
     let mut spec = object.spec.clone();
-    // The recorded issuer does not count before the bootstrap, because no member has certificates
-    // yet that others trust.
+    // The issuer in the status counts only once the cluster is bootstrapped, that is, has an ID or
+    // recorded volumes. Before that, no member has certificates that others trust.
     let status = object.status.as_ref();
     let status = status.filter(|status| status.cluster_id.is_some() || !status.volumes.is_empty());
     let issuer = status.and_then(|status| status.certificate_issuer.as_ref());
+    // This puts the current issuer into `spec.tls`. One that the user has requested instead is in
+    // `issuer_change`.
     let issuer_change = IssuerChange::read(&mut spec.tls, issuer);
 
     let mut cluster = ClusterObject {
@@ -42,6 +44,8 @@ pub(crate) fn cluster(object: &MetaStoreCluster, default_image: &str) -> Cluster
         issuer_change,
     };
 
+    // A user approves a change of the issuer with an annotation, whose value names this very
+    // change.
     let approval = cluster.issuer_approval();
     cluster.issuer_change.is_approved = object.annotations().get(APPROVE_ISSUER) == Some(&approval);
     cluster
@@ -81,6 +85,8 @@ pub(crate) fn recorded_state(object: &MetaStoreCluster) -> RecordedState {
         revision: status.revision.unwrap_or_default(),
         survivor: status.survivor,
         retained_claims: status.kept_claims.iter().cloned().collect(),
+        // `let_go` is set while the operator recreates the StatefulSet, which it has deleted
+        // without its pods.
         has_orphaned_pods: status.let_go.is_some(),
         had_operation: status.operation.is_some(),
         operation_kind: status
@@ -134,7 +140,8 @@ pub(crate) fn is_switch_over_requested(object: &impl kube::Resource) -> bool {
     value.is_some_and(|value| value == "true")
 }
 
-/// Returns the names of the members that the status lists; none if the cluster is hibernated.
+/// Returns the names of the members that the status lists, without testing whether they respond. A
+/// hibernated cluster has no pods, so the list is empty for it.
 pub(crate) fn reachable_members(cluster: &MetaStoreCluster) -> Vec<String> {
     if cluster.spec.hibernated {
         return Vec::new();

@@ -10,7 +10,8 @@ use serde_json::Value;
 
 use super::cluster::ordinal;
 
-/// Returns the conflict for a pod that has not terminated.
+/// Returns the conflict for a pod of a deleted Job that may still run; `None` if the pod has
+/// terminated.
 pub(crate) fn terminating_pod(pod: &Pod) -> Option<ObjectConflict> {
     let status = pod.status.as_ref();
     let phase = status.and_then(|status| status.phase.as_deref());
@@ -22,7 +23,9 @@ pub(crate) fn terminating_pod(pod: &Pod) -> Option<ObjectConflict> {
     })
 }
 
-/// Returns whether a bootstrapped cluster still needs to create an object.
+/// Returns whether a bootstrapped cluster may still have to create an object, so that its name must
+/// be checked. That holds for the StatefulSet, and for the claim of an ordinal that has no member
+/// yet.
 pub(crate) fn is_still_needed(cluster: &str, record: &RecordedState, object: &Value) -> bool {
     let (kind, name) = identity(object);
     let member = ordinal(&name, &format!("data-{cluster}"));

@@ -13,9 +13,9 @@ use super::certificates::{CLIENT_TRUST, Certificates};
 use crate::secret::{has_values, text_value};
 use crate::tls::{merge_certificates, not_after};
 
-/// The CAs that members trust for clients.
+/// The key of the CAs that members trust for clients.
 const SERVER_TRUST: &str = "server.crt";
-/// The CAs that members trust for each other.
+/// The key of the CAs that members trust for each other.
 pub(crate) const PEER_TRUST: &str = "peer.crt";
 
 /// The three values of a Secret, each with its key.
@@ -24,10 +24,12 @@ pub(crate) type Files = [(&'static str, String); 3];
 /// Returns the content of the Secret with the CAs of both issuers; `None` until the certificates of
 /// both exist. CAs that the Secret already has are kept: a CA is removed only when the change ends.
 pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Option<Files> {
+    // `other` and `other_tls` describe the second issuer: first the next one, and later the former
+    // one.
     let (other, other_tls) = cluster.with_other_issuer().zip(tls.other.as_deref())?;
     let stored = tls.secrets.get(&trust_secret(cluster)?);
-    // The stored Secret counts only during the change. Before that, it may be left over from
-    // another change, which was cancelled.
+    // The stored Secret counts only once the change has entered its first phase. Before that, it
+    // may be left over from another change, which was cancelled.
     let stored = stored.filter(|_| cluster.issuer_change.phase.is_some());
 
     let names = secrets(cluster);
@@ -35,8 +37,8 @@ pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Opt
     let combine = |file: &'static str, name: &str, other_name: &str| {
         let trusted = |tls: &Certificates, name: &str| text_value(tls.secrets.get(name)?, "ca.crt");
         let stored = stored.and_then(|stored| text_value(stored, file));
-        // The stored CAs stand in for those of the other issuer, because the user may delete the
-        // Secrets of the former issuer.
+        // If the other issuer's Secret is missing, the stored CAs are enough, because the user may
+        // delete the Secrets of the former issuer.
         let other_trust = trusted(other_tls, other_name).or_else(|| stored.clone())?;
         let all = [stored.unwrap_or_default(), trusted(tls, name)?, other_trust];
         Some((file, merge_certificates(all.iter().map(String::as_str))))
@@ -49,9 +51,11 @@ pub(crate) fn combined_trust(cluster: &ClusterObject, tls: &Certificates) -> Opt
     ])
 }
 
-/// Returns the client certificate for applications, if the operator copies it into their Secret. It
-/// is the certificate of the issuer that clients currently use, together with the CAs that they
-/// have to trust. Returns `None` if that certificate is missing or has expired.
+/// Returns the client certificate that the operator copies into the Secret for applications. It is
+/// the certificate of the issuer that clients currently use, together with the CAs that they have
+/// to trust. Returns `None` if that certificate is missing or has expired. It is also `None` if
+/// nothing is copied: the first issuer of a cluster fills that Secret itself, and with the user's
+/// Secrets there is none.
 pub(crate) fn copied_client_certificate(
     cluster: &ClusterObject,
     tls: &Certificates,

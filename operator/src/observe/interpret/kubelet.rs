@@ -20,7 +20,8 @@ const DEPENDENCY_GRACE_SECONDS: i64 = 60;
 const PENDING_GRACE_SECONDS: i64 = 10;
 /// Seconds for which a crash counts as the reason why a pod is not ready.
 const CRASH_MEMORY_SECONDS: i64 = 600;
-/// Seconds after the end of the grace period after which a pod's node counts as unreachable.
+/// Seconds after the end of a terminating pod's grace period after which its node counts as
+/// unreachable.
 const NODE_UNREACHABLE_SECONDS: i64 = 60;
 /// A member may take this many times as long to start as members have taken before.
 const STARTUP_GROWTH_FACTOR: i64 = 4;
@@ -33,7 +34,7 @@ const MAX_MESSAGE_CHARS: usize = 300;
 const CRASH_LOOP_BACK_OFF: &str = "CrashLoopBackOff";
 /// Containers that read a member's volume. A user may have added other containers.
 const VOLUME_CONTAINERS: [&str; 3] = ["volume", "identity", "metastore"];
-/// Parts of the errors with which a member exits if it has another history than its cluster.
+/// Parts of the errors with which a member exits if its history differs from that of its cluster.
 const DIVERGED_ERRORS: [&str; 2] = [exit::DIFFERS_FROM_QUORUM, exit::WRONGLY_ALONE];
 
 /// The current time, and the time from which deadlines may count.
@@ -69,6 +70,7 @@ pub(crate) fn is_available(pod: &Pod, now: Timestamp) -> bool {
 /// Returns the node of a terminating pod if that node is unreachable: either the pod should have
 /// terminated long ago, or the node is known to be down.
 pub(crate) fn unreachable_node(pod: &Pod, clock: Clock) -> Option<String> {
+    // The deletion timestamp is the end of the grace period.
     let end = pod.metadata.deletion_timestamp.as_ref()?;
     let late = clock.now.as_second() - end.0.as_second();
     let is_overdue = late.min(clock.observed_seconds()) >= NODE_UNREACHABLE_SECONDS;
@@ -78,15 +80,16 @@ pub(crate) fn unreachable_node(pod: &Pod, clock: Clock) -> Option<String> {
     pod.spec.as_ref()?.node_name.clone()
 }
 
-/// Returns the seconds within which a pod must become ready: `least`, or more if members took long
-/// when they last started.
+/// Returns the seconds within which a pod must become ready: `least`, or more if even the fastest
+/// of these pods took long when it last started.
 pub(crate) fn deadline<'a>(pods: impl Iterator<Item = &'a Pod>, least: i64) -> i64 {
     let earlier = pods.filter_map(startup_seconds).min().unwrap_or(0);
     least.max((STARTUP_GROWTH_FACTOR * earlier).min(MAX_STARTUP_SECONDS))
 }
 
-/// Returns why a pod does not run: the error of a container, or that `deadline` has passed. The
-/// message contains no time, so that it does not change by itself.
+/// Returns why a pod has failed: the error of a container, or that `deadline` has passed. The plan
+/// may revert a rollout because of it. The message contains no time, so that it does not change by
+/// itself.
 pub(crate) fn failure_reason(pod: &Pod, deadline: i64, clock: Clock) -> Option<String> {
     if is_ready(pod) || pod.metadata.deletion_timestamp.is_some() {
         return None;
@@ -100,8 +103,8 @@ pub(crate) fn failure_reason(pod: &Pod, deadline: i64, clock: Clock) -> Option<S
     Some(text.chars().take(MAX_MESSAGE_CHARS).collect())
 }
 
-/// Returns what prevents a pod from starting: it cannot be scheduled, or a container lacks a
-/// dependency.
+/// Returns what prevents the pod of a Job from starting: it cannot be scheduled, or a container
+/// lacks a dependency. Unlike `failure_reason`, it reports a missing dependency at once.
 pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
     let unschedulable = scheduling_error(pod).map(str::to_owned);
     let missing = || {
@@ -112,7 +115,8 @@ pub(crate) fn pending_reason(pod: &Pod) -> Option<String> {
     Some(text.chars().take(MAX_MESSAGE_CHARS).collect())
 }
 
-/// Returns what prevents a pod from running now, as far as its status shows it.
+/// Returns what prevents a pod from running now, as far as its status shows it. Unlike a failure, a
+/// problem may resolve by itself, and reverts no rollout.
 pub(crate) fn problem(pod: &Pod, now: Timestamp) -> Option<PodProblem> {
     if is_ready(pod) {
         return None;
@@ -152,6 +156,7 @@ fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodP
     }
 
     let reason = waits_for(container);
+    // Passing the grace period as the age reports a missing dependency at once.
     let missing =
         || missing_dependency(container, DEPENDENCY_GRACE_SECONDS).map(|text| shorten(&text));
     if reason.contains("Image") {

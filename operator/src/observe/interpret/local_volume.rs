@@ -18,7 +18,7 @@ const STATIC_PROVISIONER: &str = "local-volume-provisioner";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct LocalVolume {
-    /// The label of the node that can mount the volume.
+    /// The label that only the volume's node has. The volume's node affinity names it.
     pub(crate) label: NodeLabel,
     /// `None` if a provisioner has created the volume for its claim.
     pub(crate) hand_made: Option<HandMade>,
@@ -46,6 +46,7 @@ impl LocalVolume {
 }
 
 impl HandMade {
+    /// Returns `None` if a provisioner has created the volume for a claim.
     fn new(volume: &PersistentVolume) -> Option<Self> {
         let provisioner = volume.annotations().get(PROVISIONED_BY);
         if provisioner.is_some_and(|name| !name.starts_with(STATIC_PROVISIONER)) {

@@ -20,7 +20,7 @@ pub(crate) fn revision(status: &StatusResponse) -> Option<i64> {
     Some(status.header.as_ref()?.revision)
 }
 
-/// Returns the memory that a member needs, in bytes.
+/// Returns the memory that a member needs, in bytes; `None` if it does not report that.
 pub(crate) fn required_memory(status: &StatusResponse) -> Option<u64> {
     let bytes = u64::try_from(status.required_memory).ok()?;
     (bytes > 0).then_some(bytes)
@@ -29,12 +29,14 @@ pub(crate) fn required_memory(status: &StatusResponse) -> Option<u64> {
 pub(crate) fn database_size(status: &StatusResponse) -> DatabaseSize {
     DatabaseSize {
         total: status.db_size,
+        // This is what would remain after a compaction at the current revision.
         in_use: status.size_without_history(),
         quota: Some(status.db_size_quota).filter(|quota| *quota > 0),
     }
 }
 
-/// Returns the prefix of the first group that is not a sum of several, as text for messages.
+/// Returns the prefix of the largest group of keys, as text for messages. `groups` is sorted by
+/// size, the largest first. An entry with `is_other` is the sum of several groups, and is skipped.
 pub(crate) fn largest_group(groups: &[GroupUsage]) -> Option<String> {
     let group = groups.iter().find(|group| !group.is_other)?;
     let mut name = printable_key(&group.prefix);

@@ -34,8 +34,8 @@ pub(crate) fn cluster_id(list: pb::MemberListResponse) -> Option<u64> {
 ///
 /// - Terminating pods may belong to a deleted cluster of the same name, which would be mistaken for
 ///   this one.
-/// - Pods that have not started may be those of a copy with the domain of the original. Their names
-///   may then be those of the original's members.
+/// - Pods that have not started may be those of a copy whose spec still has the DNS domain of the
+///   original. Their DNS names may then lead to the original's members.
 pub(crate) fn member_ordinals(
     pods: &BTreeMap<Ordinal, Pod>,
     terminating: &BTreeSet<Ordinal>,
@@ -74,6 +74,7 @@ fn member_state(
     let ordinal = ordinal(host.split('.').next()?, &cluster.name)?;
 
     // A status counts only if it comes from this very member, and the member still has its files.
+    // One that has lost them no longer votes, so it counts as unreachable.
     let reported = statuses.get(&ordinal).filter(|status| {
         !status.has_lost_files()
             && status
@@ -101,6 +102,7 @@ fn member_state(
     })
 }
 
+/// Returns what a member reports about its files: they are gone, or a part of them is unreadable.
 pub(crate) fn damage(status: &StatusResponse) -> Option<Damage> {
     if status.has_lost_files() {
         Some(Damage::Gone)

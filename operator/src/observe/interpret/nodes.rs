@@ -15,7 +15,8 @@ pub(crate) type NodesByName = BTreeMap<String, Arc<NodeFacts>>;
 
 /// Returns the name of the node to which a local volume is bound: the node that has the volume's
 /// label. If no node has it, the node for which the claim was provisioned counts, because a node
-/// that has only lost the label keeps the volume.
+/// that has only lost the label keeps the volume. The last resort is the label's value, which is
+/// usually the name of the node.
 pub(crate) fn node_of_volume(
     nodes: &NodesByName,
     claim: &PersistentVolumeClaim,
@@ -27,6 +28,8 @@ pub(crate) fn node_of_volume(
         .clone()
 }
 
+/// Returns the name of the node that has this label, or else of the node whose name is the label's
+/// value.
 pub(crate) fn node_with_label<'a>(nodes: &'a NodesByName, label: &NodeLabel) -> Option<&'a String> {
     let labelled = nodes.iter().find(|(_, node)| node.has_label(label));
     let node = labelled.or_else(|| nodes.get_key_value(&label.value));

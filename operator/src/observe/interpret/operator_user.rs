@@ -1,6 +1,7 @@
-//! Determines the user as which the members authenticate the operator: the common name of its
-//! client certificate. The name is fixed, unless the user provides the certificates. The operator
-//! needs it to give itself permissions, in a running cluster and in restored data.
+//! Determines the name under which the members authenticate the operator: the common name of its
+//! client certificate. That user name is fixed, unless the administrator provides the certificates
+//! (`tls.secrets`). The operator needs it to give itself permissions, in a running cluster and in
+//! restored data.
 
 use k8s_openapi::api::core::v1::Secret;
 use metastore_plan::ClusterObject;

@@ -39,7 +39,8 @@ pub(crate) fn pod_states(
 }
 
 /// Returns the state of one pod. `deadline` is the time in seconds within which a member must
-/// become ready. It does not apply to a halted member, or to one on an empty or copied volume.
+/// become ready. It does not apply to a halted member, or to one on a blank or copied volume,
+/// because those wait for the operator or a user.
 fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
     let status = pod.status.as_ref();
     let now = Timestamp::now();
@@ -70,6 +71,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         failure: kubelet::failure_reason(pod, deadline, clock),
         problem: kubelet::problem(pod, now),
         has_corrupt_data: kubelet::has_corrupt_data(pod),
+        // The caller sets this from the member's status.
         damage: None,
         unreachable_node: kubelet::unreachable_node(pod, clock),
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
@@ -78,6 +80,7 @@ fn pod_state(pod: &Pod, cluster: &str, deadline: i64) -> metastore_plan::Pod {
         version: pod.labels().get(VERSION_LABEL).cloned().unwrap_or_default(),
         volume,
         assigned_volume: annotation(ASSIGNED_VOLUME_ANNOTATION),
+        // These are the members with which the operator has told a pod on a blank volume to start.
         peers: annotation(INITIAL_CLUSTER_ANNOTATION)
             .map(|members| parse_initial_cluster(&members, cluster))
             .unwrap_or_default(),
@@ -93,7 +96,8 @@ pub(crate) fn isolation_pod(pod: &Pod) -> IsolationPod {
     IsolationPod {
         uid: pod.uid().unwrap_or_default(),
         may_start: gates.is_none_or(Vec::is_empty),
-        // A readiness gate may keep the pod itself from being ready, so that it gets no requests.
+        // The containers are checked instead of the pod. A readiness gate may keep the pod from
+        // ever being ready, so that no Service sends it requests.
         is_ready: kubelet::has_ready_containers(pod),
         is_terminating: pod.metadata.deletion_timestamp.is_some(),
     }

@@ -21,6 +21,7 @@ pub(crate) fn observe_restart(
     let value =
         template.and_then(|template| template.annotations.as_ref()?.get(RESTART_ANNOTATION));
 
+    // A pod has been restarted if it was created from a template with the current value.
     let restarted = pods
         .values()
         .filter(|pod| pod.annotations().get(RESTART_ANNOTATION) == value);

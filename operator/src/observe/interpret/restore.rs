@@ -32,8 +32,9 @@ pub(crate) fn progress(job: &BackupJob) -> RestoreProgress {
     }
 }
 
-/// Returns the location of the backup that is being restored, if one of the `jobs` has found it by
-/// the name of its cluster.
+/// Returns the location of the backup that is being restored, if one of the `jobs` has searched for
+/// it. A Job does so if the source asks for the newest backup of a cluster instead of naming a
+/// file.
 pub(crate) fn selected_backup(
     cluster: &ClusterObject,
     jobs: &[BackupJob],
@@ -41,6 +42,7 @@ pub(crate) fn selected_backup(
 ) -> Option<String> {
     jobs.iter().find_map(|job| {
         let (file, _) = job.found_backup()?;
+        // The Job restores either the initial data of a new cluster, or the backup of a task.
         let source = if job.name == restore_name(cluster) {
             cluster.spec.bootstrap.as_ref()?.restore.as_ref()?
         } else {
@@ -50,6 +52,8 @@ pub(crate) fn selected_backup(
     })
 }
 
+/// Returns the file of a backup, to be used with all its archived changes: the default target has
+/// no limit.
 pub(crate) fn file_of(backup: MetaStoreBackup) -> BackupFile {
     BackupFile {
         file: backup_destination(&backup),

@@ -17,6 +17,7 @@ pub(crate) fn stateful_set_state(set: &StatefulSet) -> StatefulSetState {
         .and_then(|metadata| metadata.annotations)
         .unwrap_or_default();
     let (storage, class) = template_size_and_class(set);
+    // The first ordinal is 0, except during a recovery, while only the survivor has a pod.
     let first = spec
         .ordinals
         .and_then(|ordinals| ordinals.start)
@@ -31,8 +32,10 @@ pub(crate) fn stateful_set_state(set: &StatefulSet) -> StatefulSetState {
         halted: annotations
             .get(HALTED_ANNOTATION)
             .and_then(|name| ordinal(name, &set.name_any())),
+        // This is the ordinal after that of the last pod, not the number of pods.
         replicas: first + spec.replicas.unwrap_or(1),
         incarnation: incarnation(&annotations),
+        // This is the hash of the pod template.
         template: annotations
             .get(TEMPLATE_ANNOTATION)
             .cloned()

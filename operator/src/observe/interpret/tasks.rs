@@ -8,9 +8,10 @@ use metastore_plan::{ConditionUpdate, Task, TaskKind};
 
 use super::cluster::created;
 
-/// Returns the final condition of a task that is never carried out, because it is for another
-/// cluster or has already run. `cluster` has the creation time and the task history of the cluster
-/// that the task names; it is `None` if that cluster does not exist.
+/// Returns the final condition of a task that is never carried out: its cluster does not exist or
+/// is newer than the task, or the same task has already run. Returns `None` if the task can run.
+/// `cluster` has the creation time and the task history of the cluster that the task names; it is
+/// `None` if that cluster does not exist.
 pub(crate) fn rejection(
     task: &MetaStoreTask,
     cluster: Option<(i64, &[TaskRecord])>,
@@ -29,13 +30,16 @@ pub(crate) fn history_of(cluster: &MetaStoreCluster) -> &[TaskRecord] {
     status.map_or(&[], |status| &status.task_history)
 }
 
-/// Returns the active task: the unfinished one with the highest priority, and the oldest of these.
+/// Returns the active task: the unfinished one with the highest priority, which sorts first.
+/// `tasks` has the oldest first, so the oldest of equal ones is selected.
 pub(crate) fn active_task(tasks: &[MetaStoreTask]) -> Option<&MetaStoreTask> {
     let unfinished = tasks.iter().filter(|task| finished_at(task).is_none());
     unfinished.min_by_key(|unfinished| TaskKind::of(&unfinished.spec).priority())
 }
 
-/// Returns a task with what was recorded when it started.
+/// Returns a task with what was recorded when it started: the member that it replaces, the UID of a
+/// pod whose node it declares shut down (`fenced`), the revision to which it compacts, or that of
+/// the survivor.
 pub(crate) fn task_state(task: &MetaStoreTask) -> Task {
     let status = task.status.clone().unwrap_or_default();
     let member = status.member_id.as_deref();

@@ -41,8 +41,9 @@ pub(crate) fn tls_state_from_pods(
         .iter()
         .flat_map(|container| container.args.iter().flatten());
 
-    // A cluster that was reached with TLS before is still reached with TLS, even if a change is
-    // reverted: the members authenticate the operator by its certificate.
+    // A cluster whose status has `https` endpoints is still reached with TLS, even if a failed
+    // rollout has brought back an earlier template. The members authenticate the operator by its
+    // certificate.
     let endpoints = object
         .status
         .as_ref()

@@ -66,7 +66,8 @@ pub(crate) fn claim_metadata(
 /// Annotation of a claim whose volume Kubernetes has chosen, not the user.
 const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 
-/// Returns the state of a claim; `cluster` is the cluster's UID.
+/// Returns the state of a claim; `cluster` is the cluster's UID. The fields about its node and its
+/// path are set later, from the nodes and from events.
 fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
     let owners = claim.owner_references().iter();
     let mut clusters = owners.filter(|owner| owner.kind == CLUSTER_KIND);
@@ -86,17 +87,20 @@ fn claim_state(claim: &PersistentVolumeClaim, cluster: &str) -> Option<Claim> {
     Some(Claim {
         uid: claim.uid()?,
         created: created(claim),
-        // A claim whose owner is a deleted cluster will be deleted as well.
+        // If another cluster owns the claim, that is a deleted one with the same name. So
+        // Kubernetes will delete the claim as well.
         is_terminating: claim.metadata.deletion_timestamp.is_some() || is_own == Some(false),
         requested: requested_size(claim),
         capacity,
         recorded_size: annotations
             .get(SIZE_ANNOTATION)
             .and_then(|size| volumes::parse_quantity(size)),
+        // A claim has a source if it asks for existing data: a certain volume, a snapshot, or a
+        // volume with certain labels.
         has_source: claim.spec.as_ref().is_some_and(|spec| {
-            // The name of a volume shows a source of data only if a user has set it: Kubernetes
-            // also sets it when it binds any claim. A claim without a known capacity, such as a
-            // lost one, is treated as if a user had set it.
+            // A `volumeName` counts only if a user has set it. Kubernetes also sets it when it
+            // binds any claim, and then adds an annotation. A claim without a known capacity, such
+            // as a lost one, is treated as if a user had set the name.
             let is_bound = capacity > 0 && annotations.contains_key(BOUND_BY_CONTROLLER);
             let names_volume = spec.volume_name.is_some() && !is_bound;
             let has_data = spec.data_source.is_some() || spec.data_source_ref.is_some();
@@ -137,7 +141,8 @@ pub(crate) fn template_metadata(set: &StatefulSet) -> Metadata {
     recorded.unwrap_or_default()
 }
 
-/// Returns whether the claims of a StatefulSet record the requested storage class.
+/// Returns whether the claim template of a StatefulSet records the requested storage class in an
+/// annotation. Those of earlier operators do not.
 pub(crate) fn records_class(set: &StatefulSet) -> bool {
     template(set).is_some_and(|claim| claim.annotations().contains_key(STORAGE_CLASS_ANNOTATION))
 }

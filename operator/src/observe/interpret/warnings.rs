@@ -55,7 +55,7 @@ fn last_seen(event: &Event) -> Option<Timestamp> {
 }
 
 /// Returns the kubelet's error if it has recently found that the path of this `local` or `hostPath`
-/// volume does not exist.
+/// volume does not exist. Only the newest failed mount of the volume counts.
 pub(crate) fn missing_path_error(events: &[Event], volume: &str, now: Timestamp) -> Option<String> {
     let about_volume = format!("for volume \"{volume}\" : ");
     let errors = events.iter().filter_map(|event| {

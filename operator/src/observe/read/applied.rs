@@ -61,8 +61,9 @@ struct AppliedObject {
 pub(crate) struct AppliedObjects(Mutex<HashMap<(String, String, String), AppliedObject>>);
 
 impl AppliedObjects {
-    /// Records an object that was applied. `stored` is the metadata that the API server returned;
-    /// it is `None` if the API server does not know the kind.
+    /// Records an object that was applied. `stored` is the metadata that the API server returned.
+    /// It is `None` if the API server does not know the kind; nothing is recorded then, so that the
+    /// next pass tries again.
     pub(crate) fn record(&self, object: &Value, stored: Option<&ObjectMeta>) {
         let Some(stored) = stored else {
             return;
@@ -76,7 +77,8 @@ impl AppliedObjects {
     }
 
     /// Forgets the objects of a deleted cluster. They are recognized by their names, which start
-    /// with that of the cluster.
+    /// with that of the cluster. An object of another cluster that matches, too, is merely applied
+    /// once more.
     pub(crate) fn remove_cluster(&self, namespace: &str, cluster: &str) {
         let is_part = |name: &str| {
             let suffix = name.strip_prefix(cluster);
@@ -88,8 +90,8 @@ impl AppliedObjects {
         });
     }
 
-    /// Returns which of a cluster's objects are still as the operator has applied them, by kind and
-    /// name.
+    /// Returns the kinds and names of the objects that need not be applied: the operator would
+    /// apply the same content as last time, and no client has changed the object since.
     pub(crate) async fn current(
         &self,
         reader: &Reader,

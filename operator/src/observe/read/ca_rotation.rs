@@ -34,6 +34,8 @@ pub(crate) async fn observe_cas(
         let state = ca.rotation_state(request, now);
         let unconfirmed = match state.phase {
             RotationPhase::Stable => Vec::new(),
+            // No phase can start in these cases, so the members are not probed. `waits_for_clients`
+            // says that client certificates of the former CA have yet to expire.
             _ if state.waits_for_clients() || observed.cluster.spec.paused => Vec::new(),
             phase => {
                 let results = probe_members(observed, ca, now).await;
@@ -43,6 +45,7 @@ pub(crate) async fn observe_cas(
                         name: ca_secret(&observed.cluster, ca.kind),
                         cause: ConflictCause::Rejected(error),
                     });
+                    // Without results, no member has confirmed the phase.
                     BTreeMap::new()
                 });
                 unconfirmed_members(observed, phase, &results)
@@ -51,6 +54,7 @@ pub(crate) async fn observe_cas(
 
         cas.push(ObservedCa {
             kind: ca.kind,
+            // Until this time, clients may present certificates of the former CA.
             until: unix_seconds(now + state.remaining_client_lifetime),
             state,
             unconfirmed,
@@ -75,6 +79,8 @@ async fn probe_members(
         return Ok(BTreeMap::new());
     };
 
+    // Each prober presents a certificate of one of the two CAs. Both trust only the CA that issues
+    // now, so they also test which certificate the member presents.
     let new_prober = |issuer: &PemKeyPair| -> Result<TlsProber, String> {
         let subject = Subject {
             common_name: OPERATOR_USER,

@@ -50,7 +50,7 @@ use watched::Watched;
 /// reflectors wait.
 const MAX_WAITING_CHANGES: usize = 64;
 
-/// The cache of a kind; `None` if the operator is not allowed to watch it.
+/// The cache of a kind; `None` if the operator does not watch it, usually for lack of permission.
 pub(crate) type Cache<C> = Option<C>;
 
 /// The caches for one namespace, or for all. Some keep only the metadata of their objects, which is
@@ -104,7 +104,9 @@ impl Caches {
             running: Vec::new(),
         };
 
-        // Each kind triggers one of these sets of controllers.
+        // Each kind triggers one of these lists of controllers. `now` and `later` name the
+        // controller for clusters, with a pass at once or at its regular time. `users` names the
+        // controller for users and roles, and `both` is for the clusters themselves.
         let now = &vec![(to_clusters.clone(), Urgency::Now)];
         let both = &vec![
             (to_clusters.clone(), Urgency::IfRelevant),
@@ -140,6 +142,7 @@ impl Caches {
             missing_pods: MissingPods::default(),
         };
 
+        // Both controllers share the cache of the clusters.
         let known = reflectors.start(all(), both);
         let events = |changes| ClusterEvents {
             clusters: known.clone(),
@@ -150,7 +153,8 @@ impl Caches {
             access: events(access_changes),
         };
 
-        // The task never ends.
+        // The future never completes, because the caller would take that as the signal to stop its
+        // controllers.
         let running = join_all(reflectors.running).then(|_| pending());
         (caches, events, running.boxed())
     }

@@ -50,6 +50,8 @@ async fn read_issuer(reader: &Reader, cluster: &ClusterObject) -> kube::Result<C
 
     let names = secrets(cluster);
     let mut names_to_read = BTreeSet::from([names.server, names.peer, names.operator]);
+    // The CAs are read only if the operator itself is the issuer. A CA that the cluster does not
+    // own is ignored.
     if issues_certificates(&cluster.spec) {
         names_to_read.extend(
             certificates(cluster)
@@ -65,6 +67,8 @@ async fn read_issuer(reader: &Reader, cluster: &ClusterObject) -> kube::Result<C
         }
     }
 
+    // A change of the issuer adds the Secret with the CAs of both issuers. From the second issuer
+    // on, the operator also copies the applications' certificate from `source` into their Secret.
     names_to_read.extend(trust_secret(cluster));
     if let Some(source) = client_secret_source(cluster) {
         names_to_read.extend([source, client_secret(cluster)]);
@@ -99,9 +103,9 @@ pub(crate) async fn operator_identity(
     Ok(secret.map(|secret| identity(&secret, trust.as_ref())))
 }
 
-/// Returns the user as which members authenticate the operator: the common name of its certificate,
-/// which a user may have provided. The inner error says why there is no such name. Authentication
-/// must then not be enabled, because the operator would lock itself out.
+/// Returns the user name under which members authenticate the operator: the common name of its
+/// certificate, which an administrator may have provided. The inner error says why there is no such
+/// name. Authentication must then not be enabled, because the operator would lock itself out.
 pub(crate) async fn operator_user(
     reader: &Reader,
     cluster: &ClusterObject,

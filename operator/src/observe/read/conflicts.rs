@@ -60,7 +60,8 @@ async fn terminating_restore_pods(
     let metadata = object_meta(cluster, &name);
     let job = json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata });
     let existing = ignore_inaccessible(reader.metadata(&job).await)?;
-    // An existing Job manages its pods, whatever its owner.
+    // As long as a Job of this name exists and is not about to be deleted, its pods are not left
+    // over, whatever its owner.
     if existing.is_some_and(|existing| {
         ownership_conflict(&job, &existing) != Some(ConflictCause::Terminating)
     }) {

@@ -26,6 +26,7 @@ pub(crate) async fn protection_condition(
     for target in ["cluster", "namespace"] {
         let manager = format!("probe-{target}-deletion");
         let (status, message) = match reader.dry_run_status_update(object, manager).await {
+            // The denial is the expected result: this policy is in force.
             Err(kube::Error::Api(status)) if status.message.contains(DENIAL) => continue,
             Err(error) => (None, format!("failed to test the policy: {error}")),
             Ok(()) => (

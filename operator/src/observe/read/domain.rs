@@ -10,9 +10,9 @@ use tokio::time::timeout;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the domain of this Kubernetes if the spec names another one in which no service can be
-/// resolved. A different domain alone is no error, because a DNS server can serve several domains.
-/// Sends no request if both domains are the same.
+/// Returns the DNS domain of this Kubernetes if the spec's domain is wrong: it is another one, and
+/// no service can be resolved in it. A different domain alone is no error, because a DNS server can
+/// serve several domains. Sends no request if both domains are the same.
 pub(crate) async fn actual_domain(cluster: &ClusterObject) -> Option<String> {
     let configuration = tokio::fs::read_to_string("/etc/resolv.conf").await.ok()?;
     let domain = &cluster.spec.cluster_domain;
@@ -20,6 +20,7 @@ pub(crate) async fn actual_domain(cluster: &ClusterObject) -> Option<String> {
 
     let own_service = format!("{}.{}", cluster.name, cluster.namespace);
     for service in ["kubernetes.default", &own_service] {
+        // The final dot prevents the use of the search list. `lookup_host` requires a port.
         let name = format!("{service}.svc.{domain}.:0");
         let addresses = timeout(LOOKUP_TIMEOUT, lookup_host(name)).await;
         if matches!(addresses, Ok(Ok(_))) {

@@ -24,10 +24,13 @@ pub(crate) async fn secret_metadata(
     cluster: &ClusterObject,
 ) -> kube::Result<Vec<ObjectMeta>> {
     let mut users = reader.list::<MetaStoreUser>(&cluster.namespace, "").await?;
+    // The Secrets of users in other namespaces belong to the applications, and are left out.
     users.retain(|user| {
         user.spec.cluster_name == cluster.name && user.application_namespace().is_none()
     });
 
+    // The names are those of both issuers during a change, of the Secret with both their CAs, of
+    // the applications' Secret if the operator fills it with a copy, and of the users' Secrets.
     let other = cluster.with_other_issuer();
     let objects = [cluster].into_iter().chain(&other);
     let objects = objects.flat_map(expected_objects);

@@ -14,8 +14,9 @@ use super::restore::{job_progress, selected_file};
 use crate::observe::interpret::restore::progress;
 use crate::observe::interpret::tasks::{self, restore_task};
 
-/// Returns the progress of an in-place restore; `None` unless the active task requests one, has
-/// started, and is not finished.
+/// Returns the progress of an in-place restore, or of detaching a copy. Returns `None` unless the
+/// active task requests one of them and has started. It is also `None` once the cluster has taken
+/// the resulting data into use.
 pub(crate) async fn in_place_restore(
     reader: &Reader,
     cluster: &ClusterObject,
@@ -26,12 +27,14 @@ pub(crate) async fn in_place_restore(
         return detach_progress(reader, cluster, record, task).await;
     }
 
+    // A restore counts only if the user has confirmed it with the UID of this cluster.
     let Some((task, restore)) =
         restore_task(tasks).filter(|(_, restore)| restore.confirm == cluster.uid)
     else {
         return Ok(None);
     };
     // The incarnation is the start time of the last task whose data the cluster has taken into use.
+    // So a task that has not started later than that is done with its Jobs.
     let started_at = tasks::task_state(task).started_at;
     if started_at.is_none_or(|started_at| started_at <= record.incarnation) {
         return Ok(None);
@@ -48,7 +51,8 @@ pub(crate) async fn in_place_restore(
     if let RestoreProgress::Ready(backup) = &mut restoration
         && let Some(file) = selected_file(reader, namespace, &trial_job, &restore.source).await?
     {
-        // The backup that was tested is restored, even if there is a newer one by now.
+        // If the trial has searched for the newest backup, the one that it has tested is restored,
+        // even if there is a newer one by now.
         backup.file = file;
         backup.search = None;
     }
@@ -70,7 +74,8 @@ async fn detach_progress(
 
     let name = restore_job_name(&task.uid().unwrap_or_default());
     let job = jobs::job_state(reader, &cluster.namespace, &name).await?;
-    // The members of a copy are stopped anyway, so the Job is its own trial.
+    // A trial only serves to keep the members running until the backup is known to be good. Those
+    // of a copy are stopped anyway, so the one Job counts as both.
     Ok(job.map(|job| InPlaceRestore {
         trial: progress(&job),
         restoration: progress(&job),

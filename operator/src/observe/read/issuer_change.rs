@@ -49,6 +49,7 @@ pub(crate) async fn observe_issuer_change(
     let trust = combined_trust(cluster, tls);
     objects.lacks_trust = trust.as_ref().is_some_and(|trust| !is_stored(trust));
 
+    // Only the certificates of the issuer that is being replaced are checked for their expiry.
     let expired = if other.issuer_change.is_former {
         other_tls.expired(&other)
     } else {
@@ -57,6 +58,7 @@ pub(crate) async fn observe_issuer_change(
     let is_complete = trust.as_ref().is_some_and(is_stored)
         && tls.is_complete(cluster)
         && other_tls.is_complete(&other);
+    // Each arm says what must hold before the phase that follows the current one.
     let is_prepared = match cluster.issuer_change.phase {
         // Members whose certificates have expired reject each other, and can only move on to
         // certificates that exist. Their current ones no longer matter.
@@ -66,6 +68,7 @@ pub(crate) async fn observe_issuer_change(
             !objects.lacks_client_certificate && tls.unissued(cluster).is_empty()
         }
         _ if !is_complete => false,
+        // The change has not started. It needs all certificates of the new issuer.
         None => other_tls.unissued(&other).is_empty(),
         Some(IssuerPhase::TrustBoth) => accept_other_issuer(observed, &other, tls, other_tls).await,
         Some(IssuerPhase::ReplaceClientCertificates) => {
@@ -75,6 +78,7 @@ pub(crate) async fn observe_issuer_change(
         // The certificates of both issuers exist, so members could still return to the former
         // issuer.
         Some(IssuerPhase::ReplaceMemberCertificates) => true,
+        // This is the last phase.
         Some(IssuerPhase::TrustNewOnly) => false,
     };
 
@@ -127,9 +131,10 @@ async fn accept_other_issuer(
 }
 
 /// Returns whether the operator still has its permissions with its next certificate. Members
-/// authenticate the operator by the common name, which can differ in certificates that the user
-/// provides. In that case the controller for users and roles creates the new user, and this checks
-/// that it has.
+/// authenticate the operator by the common name, which can differ in certificates that the
+/// administrator provides. In that case the controller for users and roles creates a user of the
+/// new name, and this checks that it has done so. The check is skipped until the change is
+/// approved, because the next phase cannot start before that anyway.
 async fn accept_next_operator(
     reader: &Reader,
     observed: &ObservedCluster,

@@ -55,8 +55,8 @@ pub(crate) async fn pods_of(
     reader.list(namespace, &labels).await
 }
 
-/// Returns the first cause for which no container of a Job runs; `None` if no cause is known, or if
-/// the wait is still normal.
+/// Returns the first cause for which no container of a Job runs. Returns `None` if the wait is
+/// still normal. After a long wait without a known cause, the message says where to look.
 async fn pending_cause(reader: &Reader, job: &Job, pods: &[Pod]) -> kube::Result<Option<String>> {
     let now = Timestamp::now().as_second();
     let Some(pod) = BackupJob::active_pod(pods) else {

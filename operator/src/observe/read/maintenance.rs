@@ -45,6 +45,7 @@ pub(crate) async fn observe_maintenance(
         BTreeMap::new()
     };
 
+    // A store that recovers rejects writes at its quota without an alarm, so the sizes count, too.
     let is_full = alarms.iter().any(|alarm| alarm.kind == AlarmKind::NoSpace)
         || has_quorum
             && statuses
@@ -67,6 +68,8 @@ pub(crate) async fn observe_maintenance(
     });
 
     MaintenanceState {
+        // The plan reads no clock, so it gets the time here, together with the start of the
+        // contact.
         now: Timestamp::now().as_second(),
         observed_since: crate::contact::since(),
         revision: statuses.values().filter_map(revision).max().unwrap_or(0),
@@ -84,13 +87,14 @@ pub(crate) async fn observe_maintenance(
         hashes,
         defragmented: last_defragmented.collect(),
         compacted: recorded.compaction.as_ref().map(revision_at),
+        // These are earlier revisions with their times. A compaction by time needs them.
         revisions: recorded.revisions.iter().map(revision_at).collect(),
     }
 }
 
-/// Returns the hashes of the voters' data up to a common revision, by member ID. They are needed
-/// during the alarm `CORRUPT`. The cluster rejects writes while that alarm is active, so slow
-/// members catch up.
+/// Returns the hashes of the voters' data up to the lowest of their revisions, by member ID. They
+/// are needed during the alarm `CORRUPT`. The cluster rejects writes while that alarm is active, so
+/// slow members catch up, and that revision soon is the newest one.
 async fn hashes(
     cluster: &ClusterObject,
     members: &MemberClient,

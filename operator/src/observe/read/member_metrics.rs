@@ -21,7 +21,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
 /// Returns the ID of the last log entry of each of these members, as far as they report it. The
-/// committed index would not do: a member without a quorum may have acknowledged later entries.
+/// committed index in etcd's API is not enough: a member without a quorum may have later entries
+/// that were acknowledged to clients.
 pub(crate) async fn last_log_ids(
     cluster: &ClusterObject,
     members: Vec<Ordinal>,
@@ -29,7 +30,8 @@ pub(crate) async fn last_log_ids(
     scrape(cluster, members, parse_last_log_id).await
 }
 
-/// Returns the disk usage of these members, if the spec needs it and as far as they report it.
+/// Returns the disk usage of these members, as far as they report it. They are asked only if the
+/// spec makes defragmentation depend on the reclaimable space.
 pub(crate) async fn disk_usage(
     cluster: &ClusterObject,
     members: Vec<Ordinal>,

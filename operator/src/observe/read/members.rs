@@ -24,8 +24,8 @@ pub(crate) struct MemberResponses {
     pub(crate) named: Option<Vec<Member>>,
     /// The status of each member that has responded.
     pub(crate) statuses: BTreeMap<Ordinal, StatusResponse>,
-    /// The hosts of the members that have responded, if they belong to another cluster; otherwise
-    /// empty.
+    /// If the list shows the members of another cluster, of which this one is a copy, this has
+    /// their hosts; otherwise it is empty.
     pub(crate) foreign: ForeignHosts,
 }
 
@@ -48,7 +48,8 @@ pub(crate) async fn query_members(
     let statuses = statuses.filter_map(|(ordinal, status)| Some((ordinal, status?)));
     let statuses = statuses.collect();
 
-    // A list of members counts only if it comes from this cluster.
+    // A list of members counts only if it comes from this cluster. Otherwise the result is the same
+    // as without a quorum.
     let list = list.inspect_err(
         |status| tracing::debug!(cluster = cluster.name, %status, "no quorum of members is reachable"),
     );

@@ -12,7 +12,7 @@ use super::jobs::pods_of;
 use super::reader::Reader;
 use crate::observe::interpret::cluster::is_switch_over_requested;
 
-/// Returns the state of a Job's running pod.
+/// Returns the state of the Job's running pod; the default if none runs.
 pub(crate) async fn migration_pod(
     reader: &Reader,
     namespace: &str,
@@ -25,8 +25,8 @@ pub(crate) async fn migration_pod(
 
     let name = pod.name_any();
     let line = reader.last_log_line(namespace, &name, RESTORE_CONTAINER);
-    // An unreadable log must not prevent the switch-over, the end of the migration that the user
-    // requests.
+    // An unreadable log counts as no report. An error would end the pass, and so prevent the
+    // switch-over: the end of the migration, which the user requests with an annotation.
     let line = line.await.unwrap_or_default();
     Ok(MigrationPod {
         has_switch_over_annotation: is_switch_over_requested(pod),

@@ -16,8 +16,8 @@ use super::reader::Reader;
 /// template.
 const REVISION_LABEL: &str = "controller-revision-hash";
 
-/// Returns the predicted next pod of a member. The newest existing pod shows what admission adds to
-/// the template.
+/// Returns the predicted next pod of a member. An existing pod shows what admission adds to the
+/// template: the newest one with the current template, or else the newest of all.
 pub(crate) async fn next_pod(
     reader: &Reader,
     observed: &ObservedCluster,
@@ -45,6 +45,8 @@ pub(crate) async fn next_pod(
     if state.template == *current {
         return Ok(NextPod::like(spec));
     }
+    // The pod has an earlier template. What admission adds is the difference between the pod and
+    // that template.
     Ok(match former_template(reader, pod).await? {
         Some(former) => NextPod::after_change(template, &former, &spec),
         None => NextPod::unknown(template),

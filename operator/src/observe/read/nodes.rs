@@ -39,6 +39,7 @@ pub(crate) async fn observe_nodes(
         return Ok(());
     };
 
+    // `local` has the claims with a local volume, by ordinal.
     let prefix = format!("data-{}", observed.cluster.name);
     let local = claims.iter().filter_map(|claim| {
         let volume = watch
@@ -49,6 +50,8 @@ pub(crate) async fn observe_nodes(
     let local: BTreeMap<_, _> = local.collect();
 
     let pod = next_pod::next_pod(reader, observed, set, pods).await?;
+    // A reader that uses the caches only checks an idle cluster and decides no step. So only a full
+    // pass confirms the failures of nodes.
     if !reader.uses_caches() {
         let of_pods = observed
             .pods
@@ -72,8 +75,8 @@ pub(crate) async fn observe_nodes(
         }
     }
     for state in observed.pods.values_mut() {
-        // The node is the better source. The pod itself shows that its node is down only if it was
-        // ready before.
+        // The state of the node, if it is known, replaces what the pod shows. A pod shows that its
+        // node is down only if it was ready before.
         let node = state.node.as_ref().and_then(|name| nodes.get(name));
         state.is_node_down = node.map_or(state.is_node_down, |node| node.not_ready_since.is_some());
     }
@@ -107,6 +110,7 @@ fn free_volumes(
         let Some(hand_made) = &volume.hand_made else {
             return;
         };
+        // The class gets an entry even if none of its volumes is free.
         let of_class: &mut Vec<_> = by_class.entry(hand_made.class.clone()).or_default();
         if hand_made.is_free
             && let Some(node) = node_with_label(nodes, &volume.label)

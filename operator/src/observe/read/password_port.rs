@@ -15,11 +15,11 @@ use metastore_plan::{ClusterObject, Ordinal};
 use super::reader::Reader;
 use crate::members::MemberClient;
 
-/// Returns whether authentication is enabled; false for a cluster that does not request the port.
-/// `members` is `None` without a quorum.
+/// Returns whether the pods may have the password port, because authentication is enabled. It is
+/// false for a cluster that does not request the port. `members` is `None` without a quorum.
 ///
 /// The members are asked only until their pods have the port. After that the answer is always true,
-/// so that the port remains while they do not respond.
+/// so that the port is not removed merely because they do not respond.
 pub(crate) async fn has_enabled_auth(
     cluster: &ClusterObject,
     set: Option<&StatefulSet>,

@@ -33,8 +33,8 @@ pub(crate) trait Readable:
         None
     }
 
-    /// Stores an object that was just read, if the caches do not receive this kind from the API
-    /// server.
+    /// Stores an object that was just read. Only Secrets need this, because no watch fills their
+    /// cache.
     fn cache_object(_: &Caches, _namespace: &str, _name: &str, _object: Option<&Self>) {}
 }
 
@@ -69,7 +69,7 @@ macro_rules! cached_compactly {
             }
 
             fn list(caches: &Caches, namespace: &str, label: Option<(&str, &str)>) -> Option<Vec<Self>> {
-                // The only label for which the caches are used is that of the cluster.
+                // `Reader::list` passes no other label than the one that names the cluster.
                 let cluster = label.map(|(_, cluster)| cluster);
                 caches.$field.as_ref()?.list(namespace, cluster)
             }

@@ -176,16 +176,16 @@ impl Reader {
         Ok(existing.map(|existing| existing.metadata))
     }
 
-    /// Returns whether the operator watches the kind of an object, so that its changes cause
-    /// events.
+    /// Returns whether the operator watches the kind of an object, and so notices its changes.
     pub(super) fn is_watched(&self, object: &Value) -> bool {
         let kind = object["kind"].as_str().unwrap_or_default();
         let caches = self.caches.as_ref();
+        // A loaded cache answers for any name, even an empty one.
         caches.is_some_and(|caches| caches.metadata(kind, "", "").is_some())
     }
 
-    /// Returns which of the `missing` pods of a cluster have been missing for a while. `cluster` is
-    /// its UID.
+    /// Records which pods of a cluster are `missing` now, and returns those that have been missing
+    /// for a while. `cluster` is its UID.
     pub(super) fn overdue_pods(&self, cluster: &str, missing: &[Ordinal]) -> Vec<Ordinal> {
         let caches = self.caches.as_ref();
         let overdue = |caches: &Arc<Caches>| {
@@ -255,8 +255,8 @@ pub(crate) fn api_and_name(client: Client, object: &Value) -> (Api<DynamicObject
     (api, text("/metadata/name"))
 }
 
-/// Treats an object as missing if the operator may not read it, or if its kind is unknown. A
-/// conflict is then detected when the object is applied. Other errors remain.
+/// Treats an object as missing if the operator may not read it, or if its kind is unknown. If its
+/// name is taken after all, that is detected when the object is applied. Other errors remain.
 pub(crate) fn ignore_inaccessible<T>(result: kube::Result<Option<T>>) -> kube::Result<Option<T>> {
     match result {
         Err(kube::Error::Api(status)) if matches!(status.code, 403 | 404) => Ok(None),

@@ -18,7 +18,8 @@ pub(crate) async fn backups_of(
     Ok(summarize_schedules(cluster, &schedules))
 }
 
-/// Returns all tasks of a cluster that have finished or can run, the oldest first.
+/// Returns all tasks of a cluster that have finished or can run, the oldest first. It leaves out
+/// those that will never run, because they are older than the cluster or have run before.
 pub(crate) async fn tasks_of_cluster(
     reader: &Reader,
     cluster: &ClusterObject,

@@ -71,7 +71,8 @@ pub(crate) async fn job_progress(
     Ok(file.map_or(RestoreProgress::WaitingForBackup, RestoreProgress::Ready))
 }
 
-/// Returns the backup file of a source, if it is complete as far as is known.
+/// Returns the backup file of a source. If the source names a MetaStoreBackup, the result is `None`
+/// until that backup can be restored. A source that gives a location is not checked here.
 async fn source_backup_file(
     reader: &Reader,
     namespace: &str,
@@ -135,7 +136,7 @@ pub(crate) async fn selected_file(
 }
 
 /// Returns the file of a backup, with all archived changes, if it is complete and was not found
-/// corrupt.
+/// corrupt. A copy of the backup is made from it.
 pub(crate) async fn completed_backup_file(
     reader: &Reader,
     namespace: &str,

@@ -26,6 +26,7 @@ pub(crate) async fn advance_tls(
     is_bootstrapped: bool,
     tls: &Certificates,
 ) {
+    // A quorum that responds proves the bootstrap, even if the status does not record it.
     let is_bootstrapped = is_bootstrapped || members.is_some();
     let observed = members.as_deref();
     let has_certificates = tls.is_complete(cluster);

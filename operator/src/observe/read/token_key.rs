@@ -8,7 +8,7 @@ use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict};
 
 use super::reader::Reader;
 
-/// Name of the key in the Secret.
+/// The name under which the Secret has the key.
 pub(crate) const TOKEN_KEY: &str = "tls.key";
 
 #[derive(Debug, PartialEq, Eq)]
@@ -17,7 +17,7 @@ pub(crate) enum TokenKeyState {
     Present,
     /// The operator has to create the key.
     Missing,
-    /// The Secret contains no key.
+    /// The Secret contains no key, or the Secret that the user has named does not exist.
     Invalid(ObjectConflict),
 }
 

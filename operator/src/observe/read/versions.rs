@@ -1,4 +1,4 @@
-//! Notices changes of objects that the operator does not watch, and that therefore cause no events.
+//! Notices changes of objects that the operator does not watch, and that therefore trigger no pass.
 //! A controller notes their resource versions at the end of a pass that had nothing to do, and
 //! compares them in its next periodic pass.
 
@@ -64,7 +64,8 @@ impl ObjectVersions {
         runbooks: &str,
     ) -> kube::Result<Self> {
         let cluster = &observed.cluster;
-        // The Secrets with certificates were read at the start of the pass.
+        // The Secrets with certificates were read at the start of the pass, so their versions are
+        // known. The other objects are read below.
         let Self(mut versions) = Self::of_secrets(&cluster.namespace, tls.versions.clone());
         let token_key = token_secret(cluster);
         let token_key = token_key.map(|name| ObjectId::secret(&cluster.namespace, &name));
@@ -99,7 +100,7 @@ impl ObjectVersions {
         self.0.push((ObjectId::secret(namespace, name), version));
     }
 
-    /// Returns whether all objects still have these versions.
+    /// Returns whether all objects still have these versions. A failed request counts as a change.
     pub(crate) async fn are_current(&self, reader: &Reader) -> bool {
         for (id, recorded) in &self.0 {
             let current = ignore_inaccessible(reader.metadata(&id.to_object()).await);

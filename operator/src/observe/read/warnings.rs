@@ -28,10 +28,14 @@ pub(crate) async fn observe_warnings(
         let Some(state) = observed.pods.get_mut(ordinal) else {
             continue;
         };
+        // A pod has lost its sandbox if it has run before and must be prepared again, as after a
+        // reboot.
         if !is_stuck_pending(pod, now) && !has_lost_its_sandbox(pod) {
             continue;
         }
 
+        // A claim without a capacity has no volume yet, and its own events say why. Otherwise a
+        // scheduled pod without a sandbox has not got its volumes mounted or its network set up.
         let claim = observed.claims.get_mut(ordinal);
         if let Some(claim) = claim.as_ref().filter(|claim| claim.capacity == 0) {
             let events = reader.events(namespace, &claim.uid).await;
@@ -44,9 +48,9 @@ pub(crate) async fn observe_warnings(
             if let Some(claim) = claim {
                 claim.has_missing_path = missing_path.is_some();
             }
-            // This error replaces the problem that the pod's status shows. Containers that ran
-            // before have ended with their node, so their exit is not what keeps them from running
-            // now.
+            // This error replaces the problem that the pod's status shows. After a reboot of the
+            // node, that status shows how the containers ended then, which is not what keeps them
+            // from running now.
             let error = missing_path.or_else(|| message(&events, &POD_REASONS));
             state.problem = error.map(PodProblem::NotStarted).or(state.problem.take());
         }

@@ -45,8 +45,9 @@ impl Workload {
             reader.list::<PersistentVolumeClaim>(namespace, &labels),
         )?;
 
-        // An object counts only if the cluster owns it, because objects of other owners may have
-        // these names.
+        // The StatefulSet and the isolation pod count only if the cluster owns them, because
+        // objects of other owners may have these names. Pods and claims were selected by the
+        // cluster's label.
         let is_owned = |metadata: &ObjectMeta| is_owned_by(cluster, metadata);
         let numbered = |pod: Pod| Some((ordinal(&pod.name_any(), &cluster.name)?, pod));
         let set = set.filter(|set| is_owned(&set.metadata));
@@ -68,9 +69,10 @@ impl Workload {
     }
 }
 
-/// Returns `minAvailable` of the cluster's disruption budget; 0 if there is none or the operator
-/// may not read it. It is also 0 if the budget was created for an earlier spec, because the user
-/// may have allowed a lower value since.
+/// Returns `minAvailable` of the cluster's disruption budget. Without a quorum, the plan needs this
+/// value, which was computed from the last known members. It is 0 if there is no budget, or the
+/// operator may not read it. It is also 0 if the budget was created for an earlier spec, because
+/// the user may have allowed a lower value since.
 pub(crate) async fn min_available(
     reader: &Reader,
     object: &MetaStoreCluster,

@@ -65,8 +65,9 @@ struct Contents {
 }
 
 impl Contents {
-    /// Replaces the objects by those of the new list. Returns the clusters of the objects that the
-    /// new list no longer contains.
+    /// Replaces the objects by those of the new list, which the watch delivers at its start and
+    /// after an interruption. Returns the clusters of the objects that the new list no longer
+    /// contains.
     fn finish_list(&mut self) -> Vec<ObjectRef<MetaStoreCluster>> {
         let listed = std::mem::take(&mut self.listed);
         let former = std::mem::replace(&mut self.objects, listed);

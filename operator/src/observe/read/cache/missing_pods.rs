@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// Time after which a missing pod is checked. Its StatefulSet usually creates it within a second,
 /// but a quota still counts the former pod for a few seconds.
 const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// A cluster that was not observed for this time counts as deleted.
+/// A cluster that was not observed for this time counts as deleted, and its entry is removed.
 const OBSERVATION_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The pods that are missing, by UID of their cluster.

@@ -49,6 +49,8 @@ impl NodeCache {
                 .lock()
                 .apply(event, |node| Some(Arc::new(NodeFacts::new(node))));
             for name in changed {
+                // A subscription ends with the first change. The pass that it triggers subscribes
+                // again.
                 let subscribers = self.subscribers.lock().remove(&name);
                 for (cluster, controller) in subscribers.unwrap_or_default() {
                     // Fails only while the controllers shut down.

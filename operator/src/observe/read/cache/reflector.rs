@@ -30,8 +30,8 @@ pub(super) struct Reflectors<'a> {
 }
 
 impl Reflectors<'_> {
-    /// Starts the reflector for a kind, and returns its cache. `listeners` receive the clusters
-    /// whose objects change.
+    /// Adds the reflector for a kind to `running`, which the caller must poll, and returns its
+    /// cache. `listeners` receive the clusters whose objects change.
     pub(super) fn start<K: Watched>(
         &mut self,
         config: watcher::Config,
@@ -106,8 +106,8 @@ async fn run<K: Watched>(
                 .filter(|object| object.is_urgent())
                 .and_then(K::cluster_reference),
         );
-        // The cache has the objects of a new list only when the list is complete, so the changes
-        // are held back until then.
+        // The cache gets the objects of a new list only when the list is complete. So the
+        // controllers are told about the changes only then.
         let is_listing = matches!(event, watcher::Event::Init | watcher::Event::InitApply(_));
         changed.extend(cache.apply(event));
         if is_listing {

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use super::compact::{CompactCache, CompactObject};
 
-/// Maximum age of a Secret of an idle cluster if the operator may not list Secrets.
+/// Time after which a Secret is read again if no watch reports its version. A Secret that was not
+/// looked up for this long may also be removed.
 const MAX_AGE: Duration = Duration::from_secs(3600);
 
 struct ReadSecret {
@@ -45,6 +46,7 @@ impl SecretCache {
     /// `Some(None)` if the Secret does not exist, and `None` if it must be read from the API
     /// server.
     pub(crate) fn find(&self, namespace: &str, name: &str) -> Option<Option<Secret>> {
+        // `current` is `None` if no watch can tell, and otherwise has the Secret's current version.
         let current = self.versions.as_ref();
         let current = current.and_then(|versions| versions.version(namespace, name));
         // The watch shows that the Secret does not exist.
@@ -73,8 +75,9 @@ impl SecretCache {
         }
     }
 
-    /// Stores a Secret that was just read. Before the map grows, Secrets that no cluster uses any
-    /// more are removed.
+    /// Stores a Secret that was just read, or with `None` the fact that it does not exist. If the
+    /// map would have to allocate more memory, the Secrets that have not been looked up for a long
+    /// time are removed first.
     pub(crate) fn store(&self, namespace: &str, name: &str, secret: Option<&Secret>) {
         let now = Instant::now();
         let secret = secret.cloned().map(|mut secret| {

@@ -61,6 +61,8 @@ impl<K: Watched> ObjectWriter<K> for (Store<K>, Writer<K>) {
     }
 
     fn apply(&mut self, event: Event<K>) -> Vec<ObjectRef<MetaStoreCluster>> {
+        // `InitDone` replaces all objects by those of a new list. The former objects that are
+        // missing afterwards were deleted.
         let mut objects = match event {
             Event::InitDone => self.0.state(),
             _ => Vec::new(),

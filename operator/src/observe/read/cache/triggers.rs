@@ -21,8 +21,8 @@ pub(crate) enum Urgency {
     /// Immediately, unless the controller finds nothing new that matters to it. The object is the
     /// cluster itself, and most of its changes are writes of its status by the operator.
     IfRelevant,
-    /// With its next regular pass, so that the operator and another client that keep changing the
-    /// same object do not compete without a pause.
+    /// With its next periodic pass. Otherwise the operator and another client that keep reverting
+    /// each other's changes of an object would do so without a pause.
     NextPass,
 }
 
@@ -40,8 +40,9 @@ impl ClusterEvents {
         self.clusters.clone()
     }
 
-    /// Returns a controller for the clusters. `record` receives each change, and returns the
-    /// cluster if the controller must check immediately whether a pass is due.
+    /// Returns a controller for the clusters. It reconciles all of them once their cache is loaded.
+    /// Afterwards `record` receives each change, and returns the cluster if the controller must
+    /// check immediately whether a pass is due.
     pub(crate) fn into_controller(
         self,
         arguments: &Arguments,

@@ -56,8 +56,8 @@ impl Watched for MetaStoreCluster {
     }
 
     fn prune(&mut self) {
-        // The entries of the managed fields stay, because they record when the status was last
-        // written.
+        // The entries of the managed fields stay, without their lists of fields, because they
+        // record when the status was last written.
         let managed = self.metadata.managed_fields.iter_mut().flatten();
         managed.for_each(|entry| entry.fields_v1 = None);
     }
@@ -130,6 +130,7 @@ where
     }
 }
 
+/// Implements `Watched` for kinds that name their cluster in their spec instead of a label.
 macro_rules! watched_by_spec {
     ($($kind:ty),* $(,)?) => {
         $(impl Watched for $kind {
