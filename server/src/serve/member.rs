@@ -33,6 +33,10 @@ use crate::signal::{Signal, Signals};
 /// How long a member that has failed waits for its node to stop.
 const ERROR_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
+fn bind_peer_ports(config: &Config) -> Result<Vec<BoundListener>, Error> {
+    listen::bind_all(&config.listen.peer, config.listen.reuse_port).map_err(Error::other)
+}
+
 /// Starts the member, and serves until it has to stop. `repairer` is given with `--auto-repair`.
 pub(super) async fn run_member(
     mut config: Config,
@@ -40,8 +44,7 @@ pub(super) async fn run_member(
     signals: &Signals,
     repairer: Option<&Repairer>,
 ) -> Result<ExitReason, Error> {
-    let peers =
-        listen::bind_all(&config.listen.peer, config.listen.reuse_port).map_err(Error::other)?;
+    let peers = bind_peer_ports(&config)?;
     let clients = BoundPorts::open(&config).map_err(Error::other)?;
 
     // `etcd` is the directory of etcd if the member runs on an import, now or since an earlier

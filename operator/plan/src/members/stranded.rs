@@ -123,9 +123,7 @@ impl<'a> Stranded<'a> {
     fn requested_delay(self) -> Option<i64> {
         let observed = self.observed;
         // An operator that may not read nodes gives up no volume by itself.
-        if observed.nodes.is_none() {
-            return None;
-        }
+        observed.nodes.as_ref()?;
 
         let in_spec = observed.cluster.spec.storage.replace_after_seconds;
         let in_spec = in_spec.map(i64::from);

@@ -60,6 +60,6 @@ pub(crate) fn finished_at(task: &MetaStoreTask) -> Option<&Time> {
 
 /// Returns the active task if it requests an in-place restore.
 pub(crate) fn restore_task(tasks: &[MetaStoreTask]) -> Option<(&MetaStoreTask, &RestoreInPlace)> {
-    let task = tasks::active_task(tasks)?;
+    let task = active_task(tasks)?;
     Some((task, task.spec.restore.as_ref()?))
 }
