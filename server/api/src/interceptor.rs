@@ -241,7 +241,8 @@ impl Interceptor {
         slow_log.set_request(&message);
         let counters = self.metrics.method(method);
         counters.received(message.len());
-        let span = self.tracing.unary_span(method, &message);
+        let limits = self.authorizer.node.limits();
+        let span = self.tracing.unary_span(method, &message, limits);
         let response = pin!(self.services.call(method, credentials, message));
         let response = trace::with_span(span.as_ref(), response).await?;
         counters.sent(response.len());

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use http::HeaderMap;
 use metastore_grpc::Code;
+use metastore_node::Limits;
 use opentelemetry::context::{FutureExt, WithContext};
 use opentelemetry::global::BoxedTracer;
 use opentelemetry::propagation::{Extractor, TextMapPropagator};
@@ -98,9 +99,14 @@ impl Tracing {
     }
 
     /// Creates the span for the operation of a unary call, if etcd has one for this method.
-    pub(crate) fn unary_span(&self, method: Method, message: &Bytes) -> Option<Span> {
+    pub(crate) fn unary_span(
+        &self,
+        method: Method,
+        message: &Bytes,
+        limits: &Limits,
+    ) -> Option<Span> {
         self.tracer()?
-            .child_span(|| operation::of_unary(method, message))
+            .child_span(|| operation::of_unary(method, message, limits.max_txn_ops))
     }
 
     /// Creates the span for an operation on a stream.

@@ -11,6 +11,7 @@ use metastore_state_machine::is_read_only;
 use opentelemetry::KeyValue;
 use prost::Message;
 
+use crate::check;
 use crate::rpc::Method;
 
 /// Maximum number of bytes of a key in a span. etcd adds the whole key, which can exceed a megabyte.
@@ -21,14 +22,18 @@ pub(crate) struct Operation {
     pub(super) attributes: Vec<KeyValue>,
 }
 
-/// Returns the operation of a unary request, if etcd has a span for it.
-pub(super) fn of_unary(method: Method, message: &Bytes) -> Option<Operation> {
+/// Returns the operation of a unary request, if etcd has a span for it. A transaction that is
+/// too large to decode has none.
+pub(super) fn of_unary(method: Method, message: &Bytes, max_txn_ops: usize) -> Option<Operation> {
     let message = message.clone();
     match method {
         Method::Range => Some(range(&RangeRequest::decode(message).ok()?)),
         Method::Put => Some(put(&PutRequest::decode(message).ok()?)),
         Method::DeleteRange => Some(delete_range(&DeleteRangeRequest::decode(message).ok()?)),
-        Method::Txn => Some(txn(&TxnRequest::decode(message).ok()?)),
+        Method::Txn => {
+            check::encoded_txn(&message, max_txn_ops).ok()?;
+            Some(txn(&TxnRequest::decode(message).ok()?))
+        }
         Method::Compact => Some(compact(&CompactionRequest::decode(message).ok()?)),
         Method::LeaseGrant => Some(lease_grant(&LeaseGrantRequest::decode(message).ok()?)),
         Method::LeaseRevoke => {
@@ -166,4 +171,22 @@ pub(crate) fn watch(request: &WatchCreateRequest) -> Operation {
         KeyValue::new("fragment", request.fragment),
     ];
     operation("watch", attributes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transaction_of_very_many_tiny_operations_is_not_decoded() {
+        let has_span = |operations| {
+            let request = TxnRequest {
+                success: vec![RequestOp::default(); operations],
+                ..TxnRequest::default()
+            };
+            of_unary(Method::Txn, &request.encode_to_vec().into(), 128).is_some()
+        };
+        assert!(has_span(128));
+        assert!(!has_span(100_000));
+    }
 }
