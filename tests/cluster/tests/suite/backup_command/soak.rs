@@ -8,6 +8,7 @@ mod clients;
 use std::fs;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
@@ -15,9 +16,12 @@ use metastore_cluster_tests::soak;
 use metastore_cluster_tests::verify::urls;
 use metastore_harness::requests::put;
 use metastore_harness::{
-    Cluster, Process, Signal, Spec, Target, cache_directory, reference_binary,
+    Clients, Cluster, Process, Signal, Spec, Target, cache_directory, connect, metastore_binary,
+    reference_binary,
 };
-use metastore_snapshot::{Integrity, SnapshotFile, hash_kv_with_later_records, read_revision};
+use metastore_snapshot::{
+    Integrity, SnapshotFile, hash_kv, hash_kv_with_later_records, read_revision,
+};
 use rand::RngExt;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -27,7 +31,7 @@ use super::{
     start_backup, stop_backup,
 };
 use crate::backups::snapshot;
-use clients::{Client, State};
+use clients::{Client, State, digest_keys};
 
 const MEMBERS: usize = 3;
 /// A change can be received this much later than it was made.
@@ -85,6 +89,7 @@ struct Run {
     /// The windows have been checked up to this time.
     checked_until: SystemTime,
     compared_times: usize,
+    times_with_later_compaction: usize,
     restores: usize,
 }
 
@@ -107,6 +112,7 @@ impl Run {
             flags,
             checked_until: SystemTime::UNIX_EPOCH,
             compared_times: 0,
+            times_with_later_compaction: 0,
             restores: 0,
         })
     }
@@ -234,18 +240,18 @@ impl Run {
             times.retain(|time| *time > checked_until);
             times.dedup();
             for time in times {
-                self.check_time(time)?;
+                self.check_time(time).await?;
                 self.checked_until = self.checked_until.max(time);
             }
         }
         Ok(())
     }
 
-    fn check_time(&mut self, time: SystemTime) -> Result<()> {
+    async fn check_time(&mut self, time: SystemTime) -> Result<()> {
         let text = OffsetDateTime::from(time).format(&Rfc3339)?;
-        let file = save_state(&self.cluster, &format!("--until-time={text}"))?;
+        let path = save_state(&self.cluster, &format!("--until-time={text}"))?;
         let never_cancel = |_| ControlFlow::Continue(());
-        let file = SnapshotFile::open(&file, Integrity::Required, &never_cancel)?;
+        let file = SnapshotFile::open(&path, Integrity::Required, &never_cancel)?;
         let revision = read_revision(&file)?;
 
         let is_of_time = |state: &&State| {
@@ -264,11 +270,25 @@ impl Run {
             state.revision == revision && hash.is_ok_and(|hash| hash.hash == state.hash)
         };
         let states = Vec::from_iter(self.client.states.iter().filter(is_of_time));
+        if states.iter().any(has_hash) {
+            self.compared_times += 1;
+            return Ok(());
+        }
+
+        // The file can also have a compaction that etcd made just after the time. etcd never had a
+        // hash for that combination, so the keys themselves are compared.
+        let compacted = hash_kv(&file, 0, &never_cancel)?.compact_revision;
+        let has_compaction =
+            |state: &State| state.compact_revision == compacted && state.from <= time + PRECISION;
+        let keys = digest_served_keys(&path, revision).await?;
+        let has_keys = |state: &&State| {
+            state.revision == revision && state.compact_revision < compacted && state.keys == keys
+        };
         ensure!(
-            states.iter().any(has_hash),
-            "{text} restores revision {revision}, with the hash of none of {states:?}"
+            states.iter().any(has_keys) && self.client.states.iter().any(has_compaction),
+            "{text} restores revision {revision}, compacted at {compacted}, with the keys {keys} and the hash of none of {states:?}"
         );
-        self.compared_times += 1;
+        self.times_with_later_compaction += 1;
         Ok(())
     }
 
@@ -286,10 +306,11 @@ impl Run {
 
         let count = |text| log.matches(text).count();
         Ok(format!(
-            "{} states, {} restores of etcd, {} offered times with etcd's hash, {} snapshots, {} verified, {} without a hash, {} continued, {kept} kept",
+            "{} states, {} restores of etcd, {} offered times with etcd's hash, {} with its keys and a later compaction, {} snapshots, {} verified, {} without a hash, {} continued, {kept} kept",
             self.client.states.len(),
             self.restores,
             self.compared_times,
+            self.times_with_later_compaction,
             count("saved a snapshot"),
             count(VERIFIED),
             count("it has no hash"),
@@ -320,6 +341,20 @@ impl Run {
         }
         Ok(faults)
     }
+}
+
+async fn digest_served_keys(file: &Path, revision: i64) -> Result<u64> {
+    let mut command = Command::new(metastore_binary()?);
+    command
+        .args(["snapshot", "serve", "--reserve-bytes=0"])
+        .arg(file);
+    command.env("TMPDIR", file.parent().context("a directory")?);
+    let mut server = Process::spawn("serve", &mut command, &file.with_extension("log"))?;
+
+    let url = server
+        .wait_for_line(|line| line.starts_with("unix://"), WAIT)
+        .await?;
+    digest_keys(&mut Clients::new(connect(&url).await?), revision).await
 }
 
 async fn run_beside(version: &str, etcd: &Path, etcdutl: &Path) -> Result<()> {

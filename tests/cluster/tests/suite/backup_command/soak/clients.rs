@@ -1,13 +1,14 @@
 //! The only client of the cluster. It records etcd's own hash of each state, and when that began.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use metastore_cluster_tests::client::lazy_clients;
 use metastore_harness::Clients;
-use metastore_harness::requests::{compaction, delete_range, get, put};
+use metastore_harness::requests::{all, compaction, delete_range, get, put};
 use metastore_proto::etcdserverpb::{
-    HashKvRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
+    HashKvRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -24,9 +25,20 @@ pub(super) struct State {
     pub(super) revision: i64,
     pub(super) compact_revision: i64,
     pub(super) hash: u32,
+    /// The result of [`digest_keys`], which no compaction changes.
+    pub(super) keys: u64,
     /// The cluster had it at most between these times.
     pub(super) from: SystemTime,
     pub(super) until: Option<SystemTime>,
+}
+
+/// Returns a digest of all keys at a revision, with their values, revisions and leases.
+pub(super) async fn digest_keys(clients: &mut Clients, revision: i64) -> Result<u64> {
+    let request = RangeRequest { revision, ..all() };
+    let keys = clients.kv.range(request).await?.into_inner().kvs;
+    let mut hasher = DefaultHasher::new();
+    keys.hash(&mut hasher);
+    Ok(hasher.finish())
 }
 
 pub(super) struct Client {
@@ -166,6 +178,8 @@ impl Client {
             let hashed = hash.header.context("a header")?.revision;
             anyhow::ensure!(hashed == newest, "a late request has been applied");
 
+            let keys = digest_keys(member, revision).await?;
+
             if let Some(last) = self.states.last_mut() {
                 last.until.get_or_insert_with(SystemTime::now);
             }
@@ -173,6 +187,7 @@ impl Client {
                 revision,
                 compact_revision: hash.compact_revision,
                 hash: hash.hash,
+                keys,
                 from,
                 until: None,
             });
