@@ -153,6 +153,9 @@ async fn reads_and_renewals_wait_only_if_there_are_other_members() {
     let members = [first, second];
     both_vote(&members).await;
     assert!(members.iter().all(|one| !one.raft.has_newest_state()));
-    let renewal = members[0].raft.renew_lease(LEASE);
-    assert!(renewal.now_or_never().is_none(), "a quorum must confirm it");
+
+    // With a connection, other threads could finish the round before the first poll returns.
+    members[0].disconnect_from(&members[1]);
+    let renewal = members[0].raft.renew_lease(LEASE).now_or_never();
+    assert!(!matches!(renewal, Some(Ok(_))), "a quorum must confirm it");
 }
