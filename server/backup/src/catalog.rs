@@ -16,7 +16,7 @@ use metastore_data_dir::BACKUPS_MARKER;
 use metastore_snapshot::{Integrity, SnapshotFile, read_revision};
 
 use crate::directory::read_mark;
-use crate::histories::{Segment, find_chains};
+use crate::histories::{BranchSummary, find_chains};
 use crate::hold::Hold;
 pub use crate::layout::Backup;
 use crate::layout::{self, Name};
@@ -315,10 +315,10 @@ fn select_or_explain<'b>(
 /// `backups`.
 pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
     // Each branch of each backup is described twice, at the same position of both lists: as a
-    // `Segment`, from which `find_chains` decides what continues what, and as a `Part` for the
-    // result.
+    // `BranchSummary`, from which `find_chains` decides what continues what, and as a `Part` for
+    // the result.
     let mut parts = Vec::new();
-    let mut segments = Vec::new();
+    let mut summaries = Vec::new();
     for (archive, verified) in backups.iter().enumerate() {
         let coverage = &verified.coverage;
         for (position, branch) in coverage.branches.iter().enumerate() {
@@ -329,7 +329,7 @@ pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
             });
 
             let spans = branch.spans.iter();
-            segments.push(Segment {
+            summaries.push(BranchSummary {
                 name: Name::of_file(&verified.backup.name),
                 is_fork: position > 0,
                 is_lost: verified.mark == Some(Mark::Lost),
@@ -343,8 +343,8 @@ pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
         }
     }
 
-    let histories = find_chains(&segments).into_iter().map(|chain| History {
-        parts: chain.segments.iter().map(|at| parts[*at]).collect(),
+    let histories = find_chains(&summaries).into_iter().map(|chain| History {
+        parts: chain.branches.iter().map(|at| parts[*at]).collect(),
         is_superseded: chain.is_superseded,
     });
     histories.collect()

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::{LocalBoxFuture, join_all};
-use metastore_change_archive::Origin;
+use metastore_change_archive::FailedSide;
 use metastore_migration::SourceCluster;
 use metastore_proto::etcdserverpb::StatusResponse;
 use metastore_snapshot::STORAGE_VERSION;
@@ -264,7 +264,7 @@ impl Source for Cluster {
             let reason = anyhow!(
                 "a snapshot could displace the last good copy, because the cluster reports {damage:?}"
             );
-            return Err(reason.context(Origin::Source));
+            return Err(reason.context(FailedSide::Source));
         }
 
         // The users that were read so far may be older than those in this snapshot. Compared with
@@ -351,18 +351,18 @@ fn find_damage(errors: Vec<String>) -> Option<String> {
 async fn download(connection: &Connection, sender: PartSender) -> anyhow::Result<()> {
     let request = async |client: &SourceCluster| client.snapshot().await;
     let stream = connection.call(SNAPSHOT_PART_TIMEOUT, request).await;
-    let mut stream = stream.context(Origin::Source)?;
+    let mut stream = stream.context(FailedSide::Source)?;
     let mut receive = async || {
         let response = timeout(SNAPSHOT_PART_TIMEOUT, stream.message()).await;
         let response = response
             .context("the member sends nothing")
             .and_then(|result| Ok(result?));
         let response = response.with_context(|| connection.endpoint().to_owned());
-        response.context(Origin::Source)
+        response.context(FailedSide::Source)
     };
 
     let first = receive().await?.context("the snapshot is empty");
-    let first = first.context(Origin::Source)?;
+    let first = first.context(FailedSide::Source)?;
     sender.send(Part::Start {
         bytes: first
             .remaining_bytes

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use metastore_change_archive::{Failure, Origin};
+use metastore_change_archive::{FailedSide, Failure};
 
 use crate::directory::BackupDirectory;
 use crate::layout::Name;
@@ -30,9 +30,9 @@ impl ErrorLog {
         source.count_error();
 
         let terms = source.terms();
-        let (throttle, action) = match failure.origin {
-            Origin::Source => (&mut self.failed_read, format!("read from {}", terms.store)),
-            Origin::Files => (
+        let (throttle, action) = match failure.side {
+            FailedSide::Source => (&mut self.failed_read, format!("read from {}", terms.store)),
+            FailedSide::Files => (
                 &mut self.failed_write,
                 format!("write to {}", terms.directory),
             ),

@@ -13,10 +13,10 @@ use metastore_change_archive::PRECISION_MS;
 
 use crate::layout::Name;
 
-/// One branch of one backup, which is what that backup has of one history. It is unrelated to a
-/// segment of the write-ahead log. Times are Unix time in milliseconds.
+/// One branch of one backup, which is what that backup has of one history.
+/// Times are Unix time in milliseconds.
 #[derive(Debug, Clone)]
-pub(crate) struct Segment {
+pub(crate) struct BranchSummary {
     /// The name of the backup, or `None` if another program has named it.
     pub(crate) name: Option<Name>,
     /// Whether this branch has split from an earlier branch of the same backup.
@@ -37,7 +37,7 @@ pub(crate) struct Segment {
     pub(crate) times: Vec<RangeInclusive<i64>>,
 }
 
-impl Segment {
+impl BranchSummary {
     fn log_id(&self) -> Option<u32> {
         self.name.map(|name| name.log_id)
     }
@@ -77,7 +77,7 @@ impl Segment {
         has_seen_begin && self.last_revision > previous.last_revision
     }
 
-    /// Returns whether this segment follows `previous` in the same history.
+    /// Returns whether this branch follows `previous` in the same history.
     fn continues(&self, previous: &Self) -> bool {
         // Nothing that begins after a lost backup continues it. Revisions cannot show whether the
         // member has got the lost changes back.
@@ -120,73 +120,73 @@ impl Segment {
     }
 }
 
-/// The segments of one history.
+/// The branches of one history.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Chain {
-    /// The positions of the segments, in the order in which they continue each other. There is at
+    /// The positions of the branches, in the order in which they continue each other. There is at
     /// least one.
-    pub(crate) segments: Vec<usize>,
+    pub(crate) branches: Vec<usize>,
     /// Whether a restored or repaired member has later continued another history, beyond the last
     /// revision of this one.
     pub(crate) is_superseded: bool,
 }
 
 impl Chain {
-    fn last<'s>(&self, segments: &'s [Segment]) -> &'s Segment {
-        &segments[self.segments[self.segments.len() - 1]]
+    fn last<'s>(&self, branches: &'s [BranchSummary]) -> &'s BranchSummary {
+        &branches[self.branches[self.branches.len() - 1]]
     }
 }
 
-/// Returns the histories in the order in which they end. `segments` must be in the order of the
+/// Returns the histories in the order in which they end. `branches` must be in the order of the
 /// backups' names.
-pub(crate) fn find_chains(segments: &[Segment]) -> Vec<Chain> {
+pub(crate) fn find_chains(branches: &[BranchSummary]) -> Vec<Chain> {
     let mut chains: Vec<Chain> = Vec::new();
-    for position in sort_by_revision(segments) {
-        let segment = &segments[position];
+    for position in sort_by_revision(branches) {
+        let branch = &branches[position];
 
-        // Of the chains that the segment can continue, it joins the one that ends closest to its
+        // Of the chains that the branch can continue, it joins the one that ends closest to its
         // beginning.
         let mut continued = Vec::from_iter(chains.iter_mut());
-        continued.retain(|chain| !segment.is_fork && segment.continues(chain.last(segments)));
-        continued.sort_by_key(|chain| chain.last(segments).end_ms.abs_diff(segment.begin_ms()));
+        continued.retain(|chain| !branch.is_fork && branch.continues(chain.last(branches)));
+        continued.sort_by_key(|chain| chain.last(branches).end_ms.abs_diff(branch.begin_ms()));
 
         let Some((closest, others)) = continued.split_first_mut() else {
             chains.push(Chain {
-                segments: vec![position],
+                branches: vec![position],
                 is_superseded: false,
             });
             continue;
         };
 
         // A new log ID shows a restore or a repair, which has ended the other chains that this
-        // segment could have continued.
-        if closest.last(segments).log_id() != segment.log_id() {
+        // branch could have continued.
+        if closest.last(branches).log_id() != branch.log_id() {
             for other in others {
                 other.is_superseded = true;
             }
         }
-        closest.segments.push(position);
+        closest.branches.push(position);
         closest.is_superseded = false;
     }
 
-    chains.sort_by_key(|chain| chain.last(segments).end_ms);
+    chains.sort_by_key(|chain| chain.last(branches).end_ms);
     chains
 }
 
-/// Returns the positions of the segments, in an order in which each follows those that it can
+/// Returns the positions of the branches, in an order in which each follows those that it can
 /// continue. They are sorted by the revision of their snapshot, and then by the time at which the
 /// last backup of their log ends.
-fn sort_by_revision(segments: &[Segment]) -> Vec<usize> {
+fn sort_by_revision(branches: &[BranchSummary]) -> Vec<usize> {
     let mut log_ends = BTreeMap::new();
-    for segment in segments {
-        let end_ms = log_ends.entry(segment.log_id()).or_insert(segment.end_ms);
-        *end_ms = segment.end_ms.max(*end_ms);
+    for branch in branches {
+        let end_ms = log_ends.entry(branch.log_id()).or_insert(branch.end_ms);
+        *end_ms = branch.end_ms.max(*end_ms);
     }
 
-    let mut positions = Vec::from_iter(0..segments.len());
+    let mut positions = Vec::from_iter(0..branches.len());
     positions.sort_by_key(|position| {
-        let segment = &segments[*position];
-        (segment.snapshot, log_ends[&segment.log_id()])
+        let branch = &branches[*position];
+        (branch.snapshot, log_ends[&branch.log_id()])
     });
     positions
 }
@@ -201,9 +201,9 @@ mod tests {
         number: u64,
         revisions: RangeInclusive<i64>,
         times: RangeInclusive<i64>,
-    ) -> Segment {
+    ) -> BranchSummary {
         let end_ms = times.end() * 1000;
-        Segment {
+        BranchSummary {
             name: Some(Name {
                 number,
                 unix_time: times.start().unsigned_abs(),
@@ -220,14 +220,14 @@ mod tests {
         }
     }
 
-    fn histories(segments: &[Segment]) -> Vec<Vec<usize>> {
-        let chains = find_chains(segments).into_iter();
-        chains.map(|chain| chain.segments).collect()
+    fn histories(branches: &[BranchSummary]) -> Vec<Vec<usize>> {
+        let chains = find_chains(branches).into_iter();
+        chains.map(|chain| chain.branches).collect()
     }
 
     #[test]
     fn a_member_keeps_its_history_through_snapshots_restores_and_steps_of_the_clock() {
-        let segments = [
+        let branches = [
             backup(1, 1, 1..=12, 100..=205),
             // The member crashes before this has as many changes as its predecessor.
             backup(1, 2, 10..=11, 200..=201),
@@ -235,25 +235,25 @@ mod tests {
             backup(1, 3, 20..=30, 9000..=9100),
             backup(1, 4, 40..=52, 400..=500),
             // It is ahead while a snapshot begins, and again before a restore.
-            Segment {
+            BranchSummary {
                 times: vec![501_000..=550_000, 9_000_000..=9_001_000],
                 ..backup(1, 5, 50..=60, 8000..=9001)
             },
             backup(1, 6, 60..=70, 560..=9500),
             backup(2, 7, 1_000_000_070..=1_000_000_080, 600..=700),
         ];
-        assert_eq!(histories(&segments), [[0, 1, 2, 3, 4, 5, 6]]);
+        assert_eq!(histories(&branches), [[0, 1, 2, 3, 4, 5, 6]]);
     }
 
     #[test]
     fn a_repaired_member_with_a_new_disk_continues_the_history() {
         for newest in [20, 30] {
-            let segments = [
+            let branches = [
                 backup(2, 1, 20..=newest, 400..=500),
                 backup(1, 8, 1..=20, 100..=205),
                 backup(1, 9, 20..=20, 200..=300),
             ];
-            assert_eq!(histories(&segments), [[1, 2, 0]]);
+            assert_eq!(histories(&branches), [[1, 2, 0]]);
         }
     }
 
@@ -278,33 +278,33 @@ mod tests {
 
     #[test]
     fn a_restore_after_a_loss_ends_all_earlier_histories() {
-        let segments = [
+        let branches = [
             backup(1, 1, 1..=40, 100..=200),
             backup(2, 2, 1..=1, 300..=400),
             backup(3, 3, 1_000_000_040..=1_000_000_040, 500..=600),
         ];
-        let chains = find_chains(&segments);
+        let chains = find_chains(&branches);
         let superseded = Vec::from_iter(chains.iter().map(|chain| chain.is_superseded));
         assert_eq!(superseded, [true, false]);
-        assert_eq!(chains[1].segments.last(), Some(&2));
+        assert_eq!(chains[1].branches.last(), Some(&2));
     }
 
     #[test]
     fn a_machine_from_an_image_abandons_the_backup_that_began_after_the_image() {
         for revision in [11, 14, 31] {
-            let resumed = Segment {
+            let resumed = BranchSummary {
                 observed_since_ms: 400_000,
                 times: vec![100_000..=201_000, 400_000..=500_000],
                 ..backup(1, 1, 1..=revision, 100..=500)
             };
-            let segments = [resumed, backup(1, 2, 11..=16, 200..=300)];
-            assert_eq!(histories(&segments), [[1], [0]], "{revision}");
+            let branches = [resumed, backup(1, 2, 11..=16, 200..=300)];
+            assert_eq!(histories(&branches), [[1], [0]], "{revision}");
         }
     }
 
     #[test]
     fn a_clock_that_was_ahead_at_the_end_of_a_backup_abandons_nothing() {
-        let ahead = Segment {
+        let ahead = BranchSummary {
             observed_since_ms: 9_000_000,
             times: vec![100_000..=200_000, 9_000_000..=9_001_000],
             ..backup(1, 1, 1..=12, 100..=9001)
@@ -312,7 +312,7 @@ mod tests {
         let after_restart = backup(1, 2, 12..=20, 250..=300);
         assert_eq!(histories(&[ahead.clone(), after_restart]), [[0, 1]]);
 
-        let during_handover = Segment {
+        let during_handover = BranchSummary {
             times: vec![199_000..=200_000, 9_000_000..=9_002_000, 203_000..=300_000],
             ..backup(1, 2, 11..=20, 199..=300)
         };
@@ -321,7 +321,7 @@ mod tests {
 
     #[test]
     fn a_member_that_has_written_past_a_lost_backup_has_another_history() {
-        let lost = Segment {
+        let lost = BranchSummary {
             is_lost: true,
             ..backup(1, 1, 1..=29, 100..=200)
         };
@@ -338,19 +338,19 @@ mod tests {
     #[test]
     fn the_backups_of_a_machine_from_an_image_follow_their_own_fork() {
         for revision in [11, 25, 90] {
-            let fork = Segment {
+            let fork = BranchSummary {
                 is_fork: true,
                 times: vec![600_000..=705_000],
                 ..backup(1, 5, 1..=revision, 100..=705)
             };
-            let segments = [
+            let branches = [
                 backup(1, 5, 1..=20, 100..=205),
                 fork,
                 backup(1, 6, 20..=30, 200..=305),
                 backup(1, 6, revision..=100, 700..=800),
                 backup(1, 7, 30..=40, 300..=400),
             ];
-            assert_eq!(histories(&segments), [vec![0, 2, 4], vec![1, 3]]);
+            assert_eq!(histories(&branches), [vec![0, 2, 4], vec![1, 3]]);
         }
     }
 }

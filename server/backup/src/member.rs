@@ -35,13 +35,13 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_REVISIONS_BEHIND: i64 = 16;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(crate) struct Member {
+pub(crate) struct LocalMember {
     pub(crate) node: Node,
     /// A part of the random id of the member's raft log. The names of its backups end with it.
     pub(crate) log_id: u32,
 }
 
-impl Source for Member {
+impl Source for LocalMember {
     fn terms(&self) -> &'static Terms {
         &Terms {
             store: "this member",

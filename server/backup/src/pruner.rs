@@ -72,8 +72,8 @@ impl<'c> Pruner<'c> {
     /// Decides how to keep the limits while changes are archived. Before its first decisions, it
     /// also marks the backups that the store does not continue.
     ///
-    /// If the decision has an obstacle, which is a limit that allows no further changes, the caller
-    /// must end its archiver before it calls [`Self::carry_out`].
+    /// If the decision has reached a limit that allows no further changes, the caller must end its
+    /// archiver before it calls [`Self::carry_out`].
     pub(crate) fn plan_for_changes(
         &mut self,
         directory: &mut BackupDirectory,
@@ -123,8 +123,8 @@ impl<'c> Pruner<'c> {
         })?;
         self.carry_out(directory, &decision)?;
 
-        match decision.obstacle {
-            Some(obstacle) => Err(obstacle.into()),
+        match decision.reached_limit {
+            Some(reached_limit) => Err(reached_limit.into()),
             None => Ok(()),
         }
     }
@@ -139,7 +139,7 @@ impl<'c> Pruner<'c> {
     /// could be ahead of it, and the store would seem to have lost changes.
     pub(crate) fn check_for_loss(&mut self, directory: &mut BackupDirectory, position: Position) {
         let store = self.context.source().terms().store;
-        let member = marks::Member {
+        let member = marks::MemberPosition {
             log_id: position.log_id,
             revision: position.revision,
         };
@@ -217,7 +217,7 @@ impl<'c> Pruner<'c> {
         // Opening the backups is expensive, so it is done only while they are at a limit.
         let decision = rule(&situation);
         let is_below_reserve = situation.disk.free_bytes < situation.reserve();
-        if decision.deletions.is_empty() && decision.obstacle.is_none() && !is_below_reserve {
+        if decision.deletions.is_empty() && decision.reached_limit.is_none() && !is_below_reserve {
             return Ok(decision);
         }
 

@@ -121,7 +121,7 @@ impl Candidate {
 
 /// The limit that keeps a snapshot or further changes from being written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Obstacle {
+pub(crate) enum SpaceLimit {
     #[error("the backups need more space than --backup-max-bytes allows")]
     Size,
     /// The disk has no free space beyond the reserve. The value is the size of the reserve in
@@ -153,7 +153,7 @@ pub(crate) struct Decision {
     /// The backups to delete, oldest first.
     pub(crate) deletions: Vec<Name>,
     /// Why nothing may be written even after these deletions.
-    pub(crate) obstacle: Option<Obstacle>,
+    pub(crate) reached_limit: Option<SpaceLimit>,
     /// The backups that stay although they exceed a limit. The administrator is told about them.
     pub(crate) spared: Vec<Spared>,
 }
@@ -185,20 +185,20 @@ impl Situation {
         self.select_for_reserve(&mut selection, 0, headroom(self.bytes()));
         self.select_for_writes(&mut selection);
 
-        // Deleting the newest backup is an obstacle too, because its archiver must end first.
+        // Deleting the newest backup counts as a full disk, because its archiver must end first.
         let newest = self.backups.last();
         let deletes_newest = newest.is_some_and(|newest| selection.contains(&newest.name));
         let has_space =
             self.free_bytes_after(&selection) >= self.reserve() || self.can_overdraw(&selection);
-        let obstacle = if deletes_newest || !has_space {
-            Some(Obstacle::Disk(self.reserve()))
+        let reached_limit = if deletes_newest || !has_space {
+            Some(SpaceLimit::Disk(self.reserve()))
         } else if self.counted_bytes_after(&selection) > self.limits.max_bytes {
-            Some(Obstacle::Size)
+            Some(SpaceLimit::Size)
         } else {
             None
         };
 
-        self.decide(&selection, obstacle)
+        self.decide(&selection, reached_limit)
     }
 
     /// Decides how to make room for a snapshot of this size. The newest backup stays until the
@@ -208,14 +208,14 @@ impl Situation {
     pub(crate) fn make_room_for_snapshot(&self, bytes: u64) -> Decision {
         let expired = self.select_expired();
         if bytes > self.limits.max_bytes / 2 {
-            return self.decide(&expired, Some(Obstacle::Size));
+            return self.decide(&expired, Some(SpaceLimit::Size));
         }
 
         let mut selection = expired.clone();
         self.select_for_size(&mut selection, bytes);
         self.select_for_reserve(&mut selection, bytes, bytes);
         if self.free_bytes_after(&selection) < self.reserve().saturating_add(bytes) {
-            return self.decide(&expired, Some(Obstacle::Disk(self.reserve())));
+            return self.decide(&expired, Some(SpaceLimit::Disk(self.reserve())));
         }
         self.decide(&selection, None)
     }
@@ -358,16 +358,16 @@ impl Situation {
     }
 
     /// Turns a selection into a decision, which deletes no held backup.
-    fn decide(&self, selection: &Selection, obstacle: Option<Obstacle>) -> Decision {
+    fn decide(&self, selection: &Selection, reached_limit: Option<SpaceLimit>) -> Decision {
         let deleted = self.selected(selection).filter(|backup| !backup.is_held);
         let spare = |backup: &Candidate| {
-            let exception = self.find_exception(backup, selection, obstacle)?;
+            let exception = self.find_exception(backup, selection, reached_limit)?;
             let name = backup.name;
             Some(Spared { name, exception })
         };
         Decision {
             deletions: deleted.map(|backup| backup.name).collect(),
-            obstacle,
+            reached_limit,
             spared: self.backups.iter().filter_map(spare).collect(),
         }
     }
@@ -377,7 +377,7 @@ impl Situation {
         &self,
         backup: &Candidate,
         selection: &Selection,
-        obstacle: Option<Obstacle>,
+        reached_limit: Option<SpaceLimit>,
     ) -> Option<Exception> {
         if selection.contains(&backup.name) {
             if backup.is_held {
@@ -386,7 +386,7 @@ impl Situation {
             return None;
         }
 
-        let lacks_space = matches!(obstacle, Some(Obstacle::Disk(_)))
+        let lacks_space = matches!(reached_limit, Some(SpaceLimit::Disk(_)))
             || self.free_bytes_after(selection) < self.reserve();
         let last_copy = match backup.last_copy {
             Some(last_copy) => last_copy,

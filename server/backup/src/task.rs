@@ -21,7 +21,7 @@ use crate::archiver::new_runtime;
 use crate::cluster::Cluster;
 use crate::context::{ClusterOptions, Context, Options, Setup};
 use crate::directory::BackupDirectory;
-use crate::member::Member;
+use crate::member::LocalMember;
 use crate::source::{Source, Terms};
 use crate::verifier::Verifier;
 use crate::worker;
@@ -59,7 +59,7 @@ impl Backups {
     pub fn start(node: Node, options: Options, log: &Path) -> io::Result<Self> {
         let log_id = metastore_wal::log_id(log).unwrap_or_default() as u32;
         Self::start_thread(Setup {
-            source: Arc::new(Member { node, log_id }),
+            source: Arc::new(LocalMember { node, log_id }),
             directory: options.directory,
             limits: options.limits,
             member: Some(options.member),

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use metastore_change_archive::{Failure, Origin};
+use metastore_change_archive::{FailedSide, Failure};
 use metastore_transport::remote::explain;
 
 use crate::context::Context;
@@ -66,7 +66,7 @@ fn use_directory(
         if let Err(error) = writer.step()
             && !context.finish.is_cancelled()
         {
-            errors.report(context.source(), &Failure::new(&error, Origin::Files));
+            errors.report(context.source(), &Failure::new(&error, FailedSide::Files));
         }
 
         if pause(context, CHECK_INTERVAL).is_break() {

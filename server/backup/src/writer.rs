@@ -11,7 +11,7 @@ use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow, ensure};
-use metastore_change_archive::{Origin, unix_time};
+use metastore_change_archive::{FailedSide, unix_time};
 use metastore_engine::sync_parent;
 use metastore_snapshot::{Integrity, SnapshotFile, read_auth, read_revision};
 
@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::directory::{BackupDirectory, delete_unfinished};
 use crate::layout::{Backup, Name};
 use crate::pruner::Pruner;
-use crate::retention::{Decision, Obstacle};
+use crate::retention::{Decision, SpaceLimit};
 use crate::snapshot::Part;
 use crate::source::{Refresh, Source, Start, Users};
 
@@ -144,8 +144,8 @@ impl<'c> BackupWriter<'c> {
         let refreshed = self.context.finish.run_until_cancelled(refreshed);
         self.context.runtime.block_on(refreshed);
 
-        let obstacle = self.maintain()?;
-        if obstacle.is_none() {
+        let reached_limit = self.maintain()?;
+        if reached_limit.is_none() {
             self.resume()?;
         }
 
@@ -156,8 +156,8 @@ impl<'c> BackupWriter<'c> {
             return self.add_backup();
         }
 
-        match obstacle {
-            Some(obstacle) => Err(obstacle.into()),
+        match reached_limit {
+            Some(reached_limit) => Err(reached_limit.into()),
             None => Ok(()),
         }
     }
@@ -206,12 +206,12 @@ impl<'c> BackupWriter<'c> {
 
     /// Keeps the limits, and publishes the progress of the archiver. Returns the limit that keeps
     /// changes from being archived, if there is one.
-    fn maintain(&mut self) -> anyhow::Result<Option<Obstacle>> {
+    fn maintain(&mut self) -> anyhow::Result<Option<SpaceLimit>> {
         self.directory.refresh()?;
         self.check_current();
 
         let mut decision = self.plan()?;
-        if decision.obstacle.is_some() && self.current.is_some() {
+        if decision.reached_limit.is_some() && self.current.is_some() {
             // The archiver pauses, and may resume when there is space again.
             self.resumption = Resumption::Allowed;
             self.end_current();
@@ -221,7 +221,7 @@ impl<'c> BackupWriter<'c> {
         }
 
         self.pruner.carry_out(&mut self.directory, &decision)?;
-        Ok(decision.obstacle)
+        Ok(decision.reached_limit)
     }
 
     /// Records the progress of the archiver. Ends the current backup if it has diverged from the
@@ -300,7 +300,7 @@ impl<'c> BackupWriter<'c> {
         let source = self.context.source();
         self.make_room(source.snapshot_bytes())?;
         let position = self.context.run_until_stopped(source.read_position())?;
-        let position = position.context(Origin::Source)?;
+        let position = position.context(FailedSide::Source)?;
         self.pruner.check_for_loss(&mut self.directory, position);
 
         let previous = self.directory.newest();
@@ -368,7 +368,7 @@ impl<'c> BackupWriter<'c> {
             if has_ended || since.elapsed() >= CATCH_UP_TIMEOUT {
                 // The archiver itself reports a file that it cannot write.
                 let error = anyhow!("the changes up to the snapshot were not archived");
-                return Err(error.context(Origin::Source));
+                return Err(error.context(FailedSide::Source));
             }
             std::thread::sleep(POLL_INTERVAL);
         }
@@ -391,7 +391,7 @@ impl<'c> BackupWriter<'c> {
             let error = anyhow!(
                 "the snapshot ends at revision {revision}, but the member had revision {min_revision} before"
             );
-            return Err(error.context(Origin::Source));
+            return Err(error.context(FailedSide::Source));
         }
         Ok(revision)
     }
@@ -436,8 +436,8 @@ impl<'c> BackupWriter<'c> {
                     !self.context.stop.is_cancelled(),
                     self.context.describe_stop()
                 );
-                if let Some(obstacle @ Obstacle::Disk(_)) = self.maintain()? {
-                    return Err(obstacle.into());
+                if let Some(reached_limit @ SpaceLimit::Disk(_)) = self.maintain()? {
+                    return Err(reached_limit.into());
                 }
                 last_checked = Instant::now();
             }

@@ -20,7 +20,7 @@ use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_proto::mvccpb::Event;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
-use crate::failure::{Failure, Origin};
+use crate::failure::{FailedSide, Failure};
 use crate::files::{ArchiveDirectory, ArchiveEnd, FileWriter};
 use crate::observation::Moment;
 use crate::recorder::{FileKind, Probe, Recorder};
@@ -141,7 +141,7 @@ pub async fn archive_changes<S: ChangeSource>(
 
         match followed {
             Err(error) if !error.is::<HistoryLost>() => {
-                let failure = Failure::new(&error, Origin::Source);
+                let failure = Failure::new(&error, FailedSide::Source);
                 if observe(ArchiveProgress::Retrying(failure)).is_break() {
                     return flushed;
                 }
@@ -323,7 +323,8 @@ impl ChangeArchiver<'_> {
         if self.recorder.is_incomplete() && self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
             self.write_file(FileKind::Regular)?;
             if self.recorder.pending_bytes() >= MAX_PENDING_BYTES {
-                let append = |name, pieces| self.writer.append(name, pieces).context(Origin::Files);
+                let append =
+                    |name, pieces| self.writer.append(name, pieces).context(FailedSide::Files);
                 self.recorder.write_beginning(now().wall_ms, append)?;
             }
         }
@@ -438,7 +439,7 @@ impl ChangeArchiver<'_> {
     }
 
     fn write_file(&mut self, kind: FileKind) -> anyhow::Result<()> {
-        let finish = |name, pieces| self.writer.finish(name, pieces).context(Origin::Files);
+        let finish = |name, pieces| self.writer.finish(name, pieces).context(FailedSide::Files);
         self.recorder.write_file(now().wall_ms, kind, finish)
     }
 }
@@ -535,9 +536,9 @@ fn check_watch_response(response: &WatchResponse) -> anyhow::Result<()> {
 }
 
 fn now() -> Moment {
-    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    static CLOCK_START: LazyLock<Instant> = LazyLock::new(Instant::now);
     Moment {
-        steady_ms: i64::try_from(ORIGIN.elapsed().as_millis()).unwrap_or(i64::MAX),
+        steady_ms: i64::try_from(CLOCK_START.elapsed().as_millis()).unwrap_or(i64::MAX),
         wall_ms: unix_millis(SystemTime::now()),
     }
 }

@@ -3,15 +3,14 @@
 
 use std::fmt;
 
-/// Where a failure lies. The code that fails adds it to its `anyhow` error as context. It is
-/// unrelated to the origin of a history.
+/// Where a failure lies. The code that fails adds it to its `anyhow` error as context.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Origin {
+pub enum FailedSide {
     Source,
     Files,
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for FailedSide {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::Source => "read from the store",
@@ -24,15 +23,15 @@ impl fmt::Display for Origin {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {
-    pub origin: Origin,
+    pub side: FailedSide,
     pub message: String,
 }
 
 impl Failure {
-    /// `default` is the origin of an error that has none as its context.
-    pub fn new(error: &anyhow::Error, default: Origin) -> Self {
+    /// `default` is the side of an error that has none as its context.
+    pub fn new(error: &anyhow::Error, default: FailedSide) -> Self {
         Self {
-            origin: error.downcast_ref().copied().unwrap_or(default),
+            side: error.downcast_ref().copied().unwrap_or(default),
             message: metastore_transport::remote::explain(error),
         }
     }

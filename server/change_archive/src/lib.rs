@@ -8,9 +8,9 @@
 //!
 //! Guarantees that the restored state is the one that the cluster had at the target, or that the
 //! restore fails. `pieces` detects corruption, `lineage` detects missing files and forks, and
-//! `history` detects changes that do not belong to the snapshot. A time can be restored only if the
-//! archiver was observing the cluster then (`observation`, `timeline`), and if the clock has shown
-//! that time only once (`windows`).
+//! `overlap_check` detects changes that do not belong to the snapshot. A time can be restored only
+//! if the archiver was observing the cluster then (`observation`, `timeline`), and if the clock has
+//! shown that time only once (`windows`).
 //!
 //! Users and roles are those of the snapshot, because a watch does not report their changes.
 
@@ -22,9 +22,9 @@ mod files;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod hash;
-mod history;
 mod lineage;
 mod observation;
+mod overlap_check;
 mod pieces;
 mod recorder;
 mod replay;
@@ -38,7 +38,7 @@ mod windows;
 pub use archiver::{ArchiveProgress, HistoryLost, LossKind, ProgressCallback, archive_changes};
 pub use change_times::ChangeTimes;
 pub use coverage::{Branch, Coverage, read_coverage};
-pub use failure::{Failure, Origin};
+pub use failure::{FailedSide, Failure};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
 pub use hash::hash_archived;
 pub use observation::PRECISION_MS;

@@ -22,8 +22,8 @@ use metastore_state_machine::exported_state::{
 
 use crate::change_times::ChangeTimes;
 use crate::coverage::{Coverage, read_coverage};
-use crate::history::HistoryCheck;
 use crate::lineage::missing_message;
+use crate::overlap_check::OverlapCheck;
 use crate::pieces::{FileCounter, events, is_legacy, next_revision, revision};
 use crate::selection::{History, RecoveryTarget, Selection, Target, select};
 use crate::timeline::{ReachedTime, Timeline};
@@ -232,7 +232,7 @@ struct ChangeReplay<'e> {
     /// The revision of the last applied change.
     last: i64,
     batch: Batch,
-    history: HistoryCheck<'e>,
+    overlap: OverlapCheck<'e>,
     timeline: Timeline,
     /// The revision up to which the cluster had compacted.
     compact_revision: i64,
@@ -271,7 +271,7 @@ impl<'e> ChangeReplay<'e> {
             changes: WatchedChanges::after(snapshot),
             last: snapshot,
             batch: Batch::new(),
-            history: HistoryCheck::new(engine, snapshot, compacted),
+            overlap: OverlapCheck::new(engine, snapshot, compacted),
             timeline: Timeline::after(snapshot),
             compact_revision: 0,
             has_legacy_files: false,
@@ -327,10 +327,10 @@ impl<'e> ChangeReplay<'e> {
         let without_ttl = &self.without_ttl;
         piece.leases.retain(|lease| without_ttl.contains(&lease.id));
         self.add_leases(&piece.leases);
-        self.history.add_hash(piece.hash);
+        self.overlap.add_hash(piece.hash);
 
         // Stop at a later change, once a hash was found and no lease lacks its TTL.
-        if piece.changes.is_some() && self.history.has_hash() && self.without_ttl.is_empty() {
+        if piece.changes.is_some() && self.overlap.has_hash() && self.without_ttl.is_empty() {
             return ControlFlow::Break(());
         }
         ControlFlow::Continue(())
@@ -348,12 +348,12 @@ impl<'e> ChangeReplay<'e> {
             self.write_batch()?;
         }
 
-        self.history.add_hash(piece.hash);
+        self.overlap.add_hash(piece.hash);
         if let Some(newest) = &piece.newest {
-            self.history.compare_newest(newest)?;
+            self.overlap.compare_newest(newest)?;
         }
         if let Some(response) = &piece.changes {
-            self.history.compare_changes(response, complete)?;
+            self.overlap.compare_changes(response, complete)?;
         }
         Ok(())
     }
@@ -470,7 +470,7 @@ impl<'e> ChangeReplay<'e> {
         }
         self.write_batch()?;
 
-        let hash_revision = self.history.finish(complete)?;
+        let hash_revision = self.overlap.finish(complete)?;
 
         let compactions = state_of(self.engine)?.compactions()?;
         let scheduled = self.compact_revision.min(complete);
@@ -490,7 +490,7 @@ impl<'e> ChangeReplay<'e> {
             revision: complete,
             time,
             found_history,
-            is_history_compared: self.history.is_compared(hash_revision),
+            is_history_compared: self.overlap.is_compared(hash_revision),
             hash_revision,
             has_legacy_files: self.has_legacy_files,
         })

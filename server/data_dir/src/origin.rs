@@ -166,7 +166,7 @@ mod tests {
     type Record = (i64, &'static str, Option<&'static str>);
 
     const COMPACTED: i64 = 6;
-    const WHOLE_HISTORY: [Record; 6] = [
+    const ALL_RECORDS: [Record; 6] = [
         (2, "a", Some("superseded")),
         (3, "b", Some("deleted")),
         (4, "a", Some("visible")),
@@ -220,19 +220,19 @@ mod tests {
 
     #[test]
     fn the_progress_of_a_compaction_does_not_change_the_checksum() {
-        let expected = content(&WHOLE_HISTORY, -1, |_| {});
-        assert_eq!(content(&WHOLE_HISTORY[1..], -1, |_| {}), expected);
-        assert_eq!(content(&WHOLE_HISTORY[2..], -1, |_| {}), expected);
+        let expected = content(&ALL_RECORDS, -1, |_| {});
+        assert_eq!(content(&ALL_RECORDS[1..], -1, |_| {}), expected);
+        assert_eq!(content(&ALL_RECORDS[2..], -1, |_| {}), expected);
 
-        let remaining = [WHOLE_HISTORY[2], WHOLE_HISTORY[4], WHOLE_HISTORY[5]];
+        let remaining = [ALL_RECORDS[2], ALL_RECORDS[4], ALL_RECORDS[5]];
         assert_eq!(content(&remaining, COMPACTED, |_| {}), expected);
     }
 
     #[test]
     fn each_visible_record_changes_the_checksum() {
-        let original = content(&WHOLE_HISTORY, -1, |_| {});
-        for index in 2..WHOLE_HISTORY.len() {
-            let mut records = WHOLE_HISTORY;
+        let original = content(&ALL_RECORDS, -1, |_| {});
+        for index in 2..ALL_RECORDS.len() {
+            let mut records = ALL_RECORDS;
             records[index].2 = Some("other");
             assert_ne!(content(&records, -1, |_| {}), original, "record {index}");
         }
@@ -263,7 +263,7 @@ mod tests {
             |batch| put_auth(batch, |auth| auth.add_root("other")),
         ];
 
-        let checksums = changes.map(|change| content(&WHOLE_HISTORY, -1, change));
+        let checksums = changes.map(|change| content(&ALL_RECORDS, -1, change));
         let distinct = std::collections::BTreeSet::from(checksums);
         assert_eq!(distinct.len(), changes.len(), "{checksums:?}");
     }

@@ -355,7 +355,7 @@ impl Saver<'_> {
         if incomplete.is_some() {
             let keys = remove_lost_values(&**engine, saved.revision)?;
             losses.extend(keys.into_iter().map(Loss::Key));
-            losses.push(Loss::History(saved.revision));
+            losses.push(Loss::OldRevisions(saved.revision));
             state = Snapshot::of(engine.snapshot()?)?;
         }
 

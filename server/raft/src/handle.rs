@@ -26,7 +26,7 @@ use crate::leadership_io::transfer;
 use crate::lease_requests::{self, Renewal};
 use crate::membership::{progress, removal};
 use crate::peer_check::history::has_history_of_cluster;
-use crate::proposal::queue::{Origin, ProposalFlow, Queue};
+use crate::proposal::queue::{ProposalFlow, Queue, Submitter};
 use crate::read::batcher::{ReadIndexBatcher, RoundCost};
 use crate::read::read_index;
 use crate::replica::{LogProgress, Replica};
@@ -103,7 +103,7 @@ impl RaftHandle {
         &self,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
-        self.propose_from(Origin::Member, command)
+        self.propose_from(Submitter::Member, command)
     }
 
     /// Changes the maximum size of the commands that wait for the log. The commands that are
@@ -121,7 +121,7 @@ impl RaftHandle {
         work: u64,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
-        self.propose_from(Origin::Client(flow, work), command)
+        self.propose_from(Submitter::Client(flow, work), command)
     }
 
     /// Like [`Self::propose`], but for a command that this member proposes as the leader of `term`.
@@ -131,7 +131,7 @@ impl RaftHandle {
         term: u64,
         command: Command,
     ) -> Result<Outcome, ProposeError> {
-        self.propose_from(Origin::Leader(term), command).await
+        self.propose_from(Submitter::Leader(term), command).await
     }
 
     /// Queues the command before it returns, so that the returned future does not contain the
@@ -139,7 +139,7 @@ impl RaftHandle {
     /// moved several times.
     fn propose_from(
         &self,
-        origin: Origin<'_>,
+        submitter: Submitter<'_>,
         command: Command,
     ) -> impl Future<Output = Result<Outcome, ProposeError>> + Send {
         let proposing = self.replica.shared.group_metrics.start_proposal();
@@ -150,7 +150,9 @@ impl RaftHandle {
             Err(ProposeError::NoSpace)
         } else {
             let (waiter, outcome) = Waiter::new(Instant::now());
-            self.queue.push(command, waiter, origin).map(|()| outcome)
+            self.queue
+                .push(command, waiter, submitter)
+                .map(|()| outcome)
         };
 
         async move {

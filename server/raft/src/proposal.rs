@@ -1,6 +1,6 @@
 //! The path of a command from its client to the log of the leader. A command waits in the `queue`,
-//! the `proposer` batches it into an entry, and the leader `append`s that entry.
+//! the `sender` batches it into an entry, and the leader `append`s that entry.
 
 pub(crate) mod append;
-pub(crate) mod proposer;
 pub(crate) mod queue;
+pub(crate) mod sender;

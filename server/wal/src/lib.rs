@@ -125,7 +125,7 @@ impl<E: Entry> Wal<E> {
             DirectoryState::Log(mut log) => {
                 check(&log.log_summary)?;
                 // This removes what a crash has left incomplete, such as a torn last record.
-                log.repair(&directory)?;
+                log.clean_up(&directory)?;
                 // The mark is a file whose name records the newest segment that has a record, so
                 // that recovery notices the loss of that segment. The first segment needs no mark,
                 // because it has its record before it gets its name.

@@ -152,7 +152,7 @@ mod tests {
         Position { term, index }
     }
 
-    fn history(positions: &[(u64, u64)]) -> LogSummary {
+    fn summary_of(positions: &[(u64, u64)]) -> LogSummary {
         let mut log_summary = LogSummary::default();
         for (term, index) in positions {
             log_summary.append(at(*term, *index)).unwrap();
@@ -162,7 +162,7 @@ mod tests {
 
     #[test]
     fn finds_terms_by_index_and_last_positions_by_term() {
-        let log_summary = history(&[(1, 5), (1, 6), (3, 7), (4, 8), (4, 9)]);
+        let log_summary = summary_of(&[(1, 5), (1, 6), (3, 7), (4, 8), (4, 9)]);
         assert_eq!(log_summary.term_at(4), None);
         let terms = [5, 6, 7, 8, 9].map(|index| log_summary.term_at(index));
         assert_eq!(terms, [1, 1, 3, 4, 4].map(Some));
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn gaps_are_rejected() {
-        let mut log_summary = history(&[(1, 5)]);
+        let mut log_summary = summary_of(&[(1, 5)]);
         assert!(matches!(
             log_summary.append(at(1, 7)),
             Err(Error::Gap {
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn truncating_goes_back_to_an_earlier_term_or_to_the_floor() {
-        let mut log_summary = history(&[(1, 0), (2, 1), (2, 2), (3, 3)]);
+        let mut log_summary = summary_of(&[(1, 0), (2, 1), (2, 2), (3, 3)]);
         log_summary.truncate_after(Some(7));
         assert_eq!(log_summary.last, Some(at(3, 3)));
         log_summary.truncate_after(Some(1));
@@ -201,7 +201,7 @@ mod tests {
 
     #[test]
     fn purging_keeps_the_term_of_what_remains_and_may_go_past_the_end() {
-        let mut log_summary = history(&[(1, 0), (2, 1), (2, 2), (2, 3), (3, 4)]);
+        let mut log_summary = summary_of(&[(1, 0), (2, 1), (2, 2), (2, 3), (3, 4)]);
         log_summary.purge(at(2, 2));
         assert_eq!(log_summary.first_index(), Some(3));
         assert_eq!(log_summary.term_at(3), Some(2));

@@ -36,12 +36,11 @@ pub(super) struct RecoveredLog {
     pub(super) log_summary: LogSummary,
     pub(super) locations: SparseIndex,
     pub(super) segments: Vec<Segment>,
-    repair: Repair,
+    cleanup: CrashCleanup,
 }
 
-/// The changes to the files that must be made before the log is used. This is unrelated to
-/// `--auto-repair`.
-struct Repair {
+/// The changes to the files that must be made before the log is used.
+struct CrashCleanup {
     /// Segments without a record, newest first.
     unused: Vec<u64>,
     /// The bytes of a partially written record in the last segment.
@@ -381,7 +380,7 @@ impl SegmentScan {
             log_summary: self.log_summary.clone(),
             mark: None,
         };
-        let repair = Repair {
+        let cleanup = CrashCleanup {
             unused,
             torn: self.torn,
             last_record,
@@ -392,7 +391,7 @@ impl SegmentScan {
             log_summary: self.log_summary,
             locations,
             segments,
-            repair,
+            cleanup,
         })
     }
 }
@@ -502,13 +501,13 @@ impl RecoveredLog {
     ///
     /// The last record is written again, because after a failed sync it can be read from the
     /// operating system's cache without being on the disk.
-    pub(super) fn repair(&self, directory: &Directory) -> Result<(), Error> {
-        for id in &self.repair.unused {
+    pub(super) fn clean_up(&self, directory: &Directory) -> Result<(), Error> {
+        for id in &self.cleanup.unused {
             directory.remove(*id)?;
         }
 
         let segment = &self.cursor.segment;
-        if let Some(torn) = &self.repair.torn {
+        if let Some(torn) = &self.cleanup.torn {
             tracing::warn!(
                 file = %segment.path.display(),
                 offset = torn.start,
@@ -518,7 +517,7 @@ impl RecoveredLog {
             segment.write_at(torn.start, &vec![0; len])?;
         }
 
-        segment.write_at(self.repair.last_record_offset, &self.repair.last_record)?;
+        segment.write_at(self.cleanup.last_record_offset, &self.cleanup.last_record)?;
         segment.sync()?;
         directory.sync()
     }

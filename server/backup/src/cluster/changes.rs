@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use metastore_change_archive::{
-    ArchiveProgress, ArchiveReader, ChangeSource, HistoryLost, LossKind, Origin, ProgressCallback,
-    archive_changes, hash_archived,
+    ArchiveProgress, ArchiveReader, ChangeSource, FailedSide, HistoryLost, LossKind,
+    ProgressCallback, archive_changes, hash_archived,
 };
 use metastore_migration::SourceCluster;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
@@ -67,7 +67,7 @@ pub(super) async fn archive(
         // The caller would count this failure in the metric of errors, which is meant for failures
         // of the directory. So it is logged here, and the caller only sees `Idle`. A member that is
         // down shows in the metric of the lag.
-        ArchiveProgress::Retrying(failure) if failure.origin == Origin::Source => {
+        ArchiveProgress::Retrying(failure) if failure.side == FailedSide::Source => {
             if !request.stop.is_cancelled() && throttle.try_pass(LOG_INTERVAL) {
                 tracing::warn!(
                     error = failure.message,

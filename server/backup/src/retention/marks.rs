@@ -15,7 +15,7 @@ pub(crate) const MIN_RAISED_REVISIONS: i64 = 500_000_000;
 
 /// The state of the member after it has applied all that is committed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Member {
+pub(crate) struct MemberPosition {
     pub(crate) log_id: u32,
     pub(crate) revision: i64,
 }
@@ -33,7 +33,7 @@ pub(crate) fn last_beyond(backups: &BTreeMap<Name, Usage>, revision: i64) -> Opt
 /// that ends beyond the member's revision is `Lost`.
 pub(crate) fn find_changes(
     backups: &BTreeMap<Name, Usage>,
-    member: Member,
+    member: MemberPosition,
 ) -> BTreeMap<Name, Mark> {
     let mut marks = BTreeMap::new();
 
@@ -54,7 +54,10 @@ pub(crate) fn find_changes(
 
 /// Returns the newest backup if the member continues it: the backup has no mark, was taken with the
 /// member's current log, and does not end beyond the member's revision.
-pub(crate) fn find_continued(backups: &BTreeMap<Name, Usage>, member: Member) -> Option<Name> {
+pub(crate) fn find_continued(
+    backups: &BTreeMap<Name, Usage>,
+    member: MemberPosition,
+) -> Option<Name> {
     let (name, usage) = backups.last_key_value()?;
     let is_continued =
         name.log_id == member.log_id && usage.mark.is_none() && usage.revision <= member.revision;
@@ -110,11 +113,11 @@ mod tests {
         backups
     }
 
-    fn member(log_id: u32, revision: i64) -> Member {
-        Member { log_id, revision }
+    fn member(log_id: u32, revision: i64) -> MemberPosition {
+        MemberPosition { log_id, revision }
     }
 
-    fn changes(backups: &BTreeMap<Name, Usage>, member: Member) -> Vec<(u64, Mark)> {
+    fn changes(backups: &BTreeMap<Name, Usage>, member: MemberPosition) -> Vec<(u64, Mark)> {
         let marks = find_changes(backups, member).into_iter();
         marks.map(|(name, mark)| (name.number, mark)).collect()
     }

@@ -4,7 +4,7 @@ const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 const HOUR: u64 = 3600;
 const NOW: u64 = 10_000 * HOUR;
-const FULL: Option<Obstacle> = Some(Obstacle::Disk(MIN_DEFAULT_RESERVE_BYTES));
+const FULL: Option<SpaceLimit> = Some(SpaceLimit::Disk(MIN_DEFAULT_RESERVE_BYTES));
 /// Three recent backups of 100 MiB.
 const THREE: &[(u64, u64)] = &[(3, 90), (2, 90), (1, 90)];
 
@@ -45,10 +45,10 @@ fn situation(backups: &[(u64, u64)], free_mib: u64) -> Situation {
 }
 
 #[track_caller]
-fn expect(decision: &Decision, deletions: &[u64], obstacle: Option<Obstacle>) {
+fn expect(decision: &Decision, deletions: &[u64], reached_limit: Option<SpaceLimit>) {
     let numbers = Vec::from_iter(decision.deletions.iter().map(|name| name.number));
     assert_eq!(numbers, deletions);
-    assert_eq!(decision.obstacle, obstacle);
+    assert_eq!(decision.reached_limit, reached_limit);
 }
 
 fn spared(decision: &Decision) -> Vec<(u64, Exception)> {
@@ -66,7 +66,7 @@ fn the_oldest_backups_give_way_to_the_age_the_size_and_the_disk() {
     expect(
         &decide(&[(2, 0), (1, 400)], 1000),
         &[0],
-        Some(Obstacle::Size),
+        Some(SpaceLimit::Size),
     );
     expect(&decide(THREE, 560), &[], None);
     expect(&decide(THREE, 530), &[0], None);
@@ -106,7 +106,10 @@ fn changes_do_not_use_the_reserve_near_the_threshold_of_the_kubelet() {
         let mut node = situation(THREE, free_mib);
         node.disk.bytes = 10_000 * MIB;
         node.lasting_free_bytes = 5000 * MIB;
-        assert_eq!(node.make_room_for_changes().obstacle.is_some(), is_paused);
+        assert_eq!(
+            node.make_room_for_changes().reached_limit.is_some(),
+            is_paused
+        );
     }
 }
 
@@ -231,7 +234,7 @@ fn a_snapshot_may_have_half_of_the_size_beside_any_newest_backup() {
     let decide = |mib| situation.make_room_for_snapshot(mib * MIB);
     expect(&decide(10), &[0], None);
     expect(&decide(200), &[0], None);
-    expect(&decide(201), &[], Some(Obstacle::Size));
+    expect(&decide(201), &[], Some(SpaceLimit::Size));
 }
 
 #[test]

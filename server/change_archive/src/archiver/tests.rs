@@ -41,25 +41,25 @@ async fn a_failure_has_its_origin_whatever_its_text_is() {
     let like_file_error = format!("{}: no space left on device", path.display());
 
     for (error, expected) in [
-        (Some(like_file_error), Origin::Source),
-        (None, Origin::Files),
+        (Some(like_file_error), FailedSide::Source),
+        (None, FailedSide::Files),
     ] {
         std::fs::create_dir_all(&path).unwrap();
         let archive = ArchiveDirectory::at(&path);
-        let mut origin = None;
+        let mut side = None;
         let mut observe = |update| {
             let _ = std::fs::remove_dir_all(&path);
             if let ArchiveProgress::Retrying(failure) = update {
-                origin = Some(failure.origin);
+                side = Some(failure.side);
             }
-            match origin {
+            match side {
                 Some(_) => ControlFlow::Break(()),
                 None => ControlFlow::Continue(()),
             }
         };
         let mut source = IdleSource(error);
         let _ = archive_changes(&mut source, &archive, 0, Duration::ZERO, &mut observe).await;
-        assert_eq!(origin, Some(expected));
+        assert_eq!(side, Some(expected));
     }
 }
 

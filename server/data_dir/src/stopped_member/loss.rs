@@ -8,7 +8,7 @@ pub enum Loss {
     #[error("key \"{}\"", .0.escape_ascii())]
     Key(Vec<u8>),
     #[error("the history before revision {0}")]
-    History(i64),
+    OldRevisions(i64),
     #[error(
         "perhaps changes of unknown keys: keys can be missing, outdated, or back after their deletion"
     )]

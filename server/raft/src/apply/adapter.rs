@@ -152,7 +152,7 @@ impl StateMachineAdapter {
         for (sequence, outcomes) in pending_outcomes.drain(..) {
             self.shared.waiters.complete(sequence, outcomes);
         }
-        // This tells the proposer that no entry of an earlier term can be applied any more.
+        // This tells the proposal sender that no entry of an earlier term can be applied any more.
         self.shared
             .set_settled_term(last.committed_leader_id().term);
         responders

@@ -24,8 +24,8 @@ pub(crate) struct FileCheck {
     pub(super) corrupt_reads: Mutex<Vec<Place>>,
     /// Wakes the scrub task when `corrupt_reads` has new places.
     pub(super) read_failed: Notify,
-    /// The repair that the task that purges the log should carry out next.
-    pub(crate) repair: Mutex<Option<Repair>>,
+    /// The remedy that the task that purges the log should carry out next.
+    pub(crate) remedy: Mutex<Option<Remedy>>,
 }
 
 /// A position in the engine or in the log, at which a read begins.
@@ -38,7 +38,7 @@ pub(super) enum Place {
 /// How the member gets rid of a damaged file whose content it has elsewhere. This needs neither
 /// another member nor `--auto-repair`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Repair {
+pub(crate) enum Remedy {
     /// The state is flushed, which makes the memory engine write a new dump.
     Flush,
     /// The log is purged before this index.
@@ -72,7 +72,7 @@ impl FileCheck {
             log_directory: log_directory.to_owned(),
             corrupt_reads: Mutex::default(),
             read_failed: Notify::new(),
-            repair: Mutex::default(),
+            remedy: Mutex::default(),
         })
     }
 

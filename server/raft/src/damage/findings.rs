@@ -13,7 +13,7 @@ use metastore_engine::{Kind, replace_file};
 use metastore_proto::Severity;
 use metastore_wal::ScrubPosition;
 
-use super::file_check::{FileCheck, Place, Repair};
+use super::file_check::{FileCheck, Place, Remedy};
 
 /// The name of the marker file. It contains the number of a damaged segment of the log (u64,
 /// big-endian; 0 for none), followed by a damaged position in the engine, if there is one.
@@ -25,7 +25,7 @@ const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const STEP_BYTES: u64 = 1 << 20;
 
 /// The result of a read that has begun at a [`Place`].
-pub(super) enum Verdict {
+pub(super) enum ReadResult {
     Intact {
         /// Whether the read has reached the end of the state or of the log.
         is_end: bool,
@@ -36,7 +36,7 @@ pub(super) enum Verdict {
     Unreadable(String),
 }
 
-impl Verdict {
+impl ReadResult {
     fn of_error(is_bad_block: bool, cause: String) -> Self {
         if is_bad_block {
             Self::Corrupt(cause)
@@ -91,7 +91,7 @@ impl Findings {
 
     /// Reads about `max_bytes` from `place` on, and moves `place` behind what was read. It is never
     /// moved past damage, so the next read meets that damage again.
-    pub(super) fn verify(&self, place: &mut Place, max_bytes: u64) -> Verdict {
+    pub(super) fn verify(&self, place: &mut Place, max_bytes: u64) -> ReadResult {
         match place {
             Place::State(position) => {
                 let engine = self.files.store.engine();
@@ -99,16 +99,16 @@ impl Findings {
                 // A received snapshot has replaced the engine meanwhile, so its files no longer
                 // matter.
                 if !Arc::ptr_eq(&engine, &self.files.store.engine()) {
-                    return Verdict::Intact { is_end: true };
+                    return ReadResult::Intact { is_end: true };
                 }
                 match result {
-                    Ok(is_end) => Verdict::Intact { is_end },
-                    Err(error) => Verdict::of_error(error.is_bad_block(), error.to_string()),
+                    Ok(is_end) => ReadResult::Intact { is_end },
+                    Err(error) => ReadResult::of_error(error.is_bad_block(), error.to_string()),
                 }
             }
             Place::Log(position) => match self.files.log.wal().scrub(position, max_bytes) {
-                Ok(is_end) => Verdict::Intact { is_end },
-                Err(error) => Verdict::of_error(error.is_bad_block(), error.to_string()),
+                Ok(is_end) => ReadResult::Intact { is_end },
+                Err(error) => ReadResult::of_error(error.is_bad_block(), error.to_string()),
             },
         }
     }
@@ -122,7 +122,7 @@ impl Findings {
             return;
         }
 
-        if let Verdict::Corrupt(cause) = self.verify(&mut place, max_bytes) {
+        if let ReadResult::Corrupt(cause) = self.verify(&mut place, max_bytes) {
             let metrics = &self.files.shared.group_metrics;
             metrics.damage_findings.inc();
             let since = Instant::now();
@@ -135,13 +135,13 @@ impl Findings {
     }
 
     /// Drops the findings that can be read again. Saves and publishes the others, and requests
-    /// their repair.
+    /// a remedy.
     pub(super) fn update(&mut self) {
         for mut finding in std::mem::take(&mut self.list) {
             match self.verify(&mut finding.place, STEP_BYTES) {
                 // The damage is gone, but it may have hidden further damage behind it.
-                Verdict::Intact { .. } => self.needs_scrub = true,
-                Verdict::Corrupt(_) | Verdict::Unreadable(_) => self.list.push(finding),
+                ReadResult::Intact { .. } => self.needs_scrub = true,
+                ReadResult::Corrupt(_) | ReadResult::Unreadable(_) => self.list.push(finding),
             }
         }
 
@@ -152,7 +152,7 @@ impl Findings {
             tracing::warn!(%error, "failed to record the damage; after a restart, the member must find it again");
         }
         self.publish();
-        *self.files.repair.lock() = self.next_repair();
+        *self.files.remedy.lock() = self.next_remedy();
     }
 
     /// Returns whether the running member has the content of the damaged file elsewhere. That is so
@@ -181,9 +181,9 @@ impl Findings {
         }
     }
 
-    /// Returns the next repair, if one is possible. The state is repaired before the log, because
+    /// Returns the next remedy, if one is possible. The state is repaired before the log, because
     /// the log may have the only copy of a value while the state is damaged.
-    fn next_repair(&self) -> Option<Repair> {
+    fn next_remedy(&self) -> Option<Remedy> {
         let is_in_state = |finding: &&Finding| matches!(finding.place, Place::State(_));
         let finding = self.list.iter().find(is_in_state).or(self.list.first())?;
         if !self.is_repairable(finding) || self.files.shared.damage.is_halted() {
@@ -191,12 +191,12 @@ impl Findings {
         }
 
         match finding.place {
-            Place::State(_) => Some(Repair::Flush),
+            Place::State(_) => Some(Remedy::Flush),
             Place::Log(position) => {
-                // The log first has to continue in another segment. Until then, there is no repair.
+                // The log first has to continue in another segment. Until then, there is no remedy.
                 let log = self.files.log.wal();
                 let last = log.retire_segment(position.segment())?;
-                Some(Repair::Purge(last + 1))
+                Some(Remedy::Purge(last + 1))
             }
         }
     }

@@ -9,7 +9,7 @@ use metastore_proto::Severity;
 use metastore_wal::ScrubPosition;
 
 use super::file_check::{FileCheck, Place};
-use super::findings::{Findings, STEP_BYTES, Verdict};
+use super::findings::{Findings, ReadResult, STEP_BYTES};
 
 /// The pause between two steps of a pass.
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
@@ -109,14 +109,14 @@ impl Scrub {
     /// Reads one step. Returns the next place, or none at the end of the pass.
     fn advance(&mut self, mut place: Place) -> Option<Place> {
         match self.findings.verify(&mut place, STEP_BYTES) {
-            Verdict::Intact { is_end } => {
+            ReadResult::Intact { is_end } => {
                 let is_newer = matches!(place, Place::Log(at) if at.segment() > self.last_segment);
                 if !is_end && !is_newer {
                     return Some(place);
                 }
             }
-            Verdict::Corrupt(_) => self.findings.confirm(place.clone(), STEP_BYTES),
-            Verdict::Unreadable(error) => tracing::warn!(
+            ReadResult::Corrupt(_) => self.findings.confirm(place.clone(), STEP_BYTES),
+            ReadResult::Unreadable(error) => tracing::warn!(
                 error,
                 "the scrub failed to read a data file; check the disk"
             ),

@@ -20,7 +20,7 @@ use openraft::{LogIdOptionExt, LogIndexOptionExt};
 
 use super::log_budget::LogBudget;
 use crate::apply::flush::StateFlusher;
-use crate::damage::file_check::{FileCheck, Repair};
+use crate::damage::file_check::{FileCheck, Remedy};
 use crate::error::DataState;
 use crate::replica::Replica;
 use crate::rpc::snapshot_receiver::SnapshotReceiver;
@@ -100,15 +100,15 @@ impl LogRetention {
 
             // The scrub may ask for a flush or a purge, to get rid of a damaged file.
             let now = self.now();
-            let repair = self.files.repair.lock().take();
-            let damaged_end = match repair {
-                Some(Repair::Purge(end)) => Some(end),
-                Some(Repair::Flush) | None => None,
+            let remedy = self.files.remedy.lock().take();
+            let damaged_end = match remedy {
+                Some(Remedy::Purge(end)) => Some(end),
+                Some(Remedy::Flush) | None => None,
             };
 
             // Entries that should be purged must be flushed first. `is_unflushed` tells whether the
             // entries before an index are applied, but not yet durable. So besides the regular
-            // flush, there is one for a log that is too long, and one for each kind of repair.
+            // flush, there is one for a log that is too long, and one for each kind of remedy.
             let is_unflushed =
                 |end| self.flusher.durable().last_log_id.next_index() < end && end <= now.applied;
             let excess_end = self.excess_end(budget.max_retained_bytes());
@@ -117,7 +117,7 @@ impl LogRetention {
             }
             if self.is_due(&flushed, &now)
                 || (now.applied > flushed.applied && excess_end.is_some_and(is_unflushed))
-                || repair == Some(Repair::Flush)
+                || remedy == Some(Remedy::Flush)
                 || damaged_end.is_some_and(is_unflushed)
             {
                 if self.flush().await {

@@ -38,8 +38,8 @@ use crate::membership::sync;
 use crate::peer_check::twin_search::TwinSearch;
 use crate::process::copy_marker;
 use crate::process::own::OwnProcess;
-use crate::proposal::proposer::Proposer;
 use crate::proposal::queue::Queue;
+use crate::proposal::sender::ProposalSender;
 use crate::read::batcher::ReadIndexBatcher;
 use crate::replica::disk_space::DiskSpace;
 use crate::replica::{OpenRaft, Replica, ReplicaParts};
@@ -87,7 +87,7 @@ impl RaftHandle {
             snapshot_cache,
         } = open_replica(&options, machine, &store, &directory, &runtime).await?;
 
-        let queue = spawn_proposer(&runtime, &replica, options.settings.max_queued_bytes);
+        let queue = spawn_proposal_sender(&runtime, &replica, options.settings.max_queued_bytes);
         let prober = start_prober(&runtime, &replica, &options, &directory);
         spawn_background_tasks(&runtime, &replica);
 
@@ -360,11 +360,15 @@ async fn start_raft(
 }
 
 /// Starts the task that proposes commands, and returns its queue.
-fn spawn_proposer(runtime: &Handle, replica: &Arc<Replica>, max_queued_bytes: usize) -> Arc<Queue> {
+fn spawn_proposal_sender(
+    runtime: &Handle,
+    replica: &Arc<Replica>,
+    max_queued_bytes: usize,
+) -> Arc<Queue> {
     let queue = Arc::new(Queue::new(max_queued_bytes));
     // The first sequence number is random, so that the numbers of earlier runs do not occur again.
     let first_sequence = rand::random::<u64>() >> 1;
-    runtime.spawn(Proposer::new(queue.clone(), replica.clone(), first_sequence).run());
+    runtime.spawn(ProposalSender::new(queue.clone(), replica.clone(), first_sequence).run());
     queue
 }
 

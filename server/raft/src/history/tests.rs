@@ -91,8 +91,7 @@ fn founder(log: &str) -> Local {
 /// Returns the verdicts at the first contact with member 2, and when that has lasted.
 fn verdicts(local: &Local, vote: Option<Vote>, report: &HistoryReport) -> [Verdict; 2] {
     let (mut reports, start) = (PeerReports::new(CONFIRMATION_TIME), Instant::now());
-    [start, start + CONFIRMATION_TIME]
-        .map(|now| reports.judge(now, local, 2, vote, report.clone()))
+    [start, start + CONFIRMATION_TIME].map(|now| reports.judge(now, local, 2, vote, report.clone()))
 }
 
 #[test]

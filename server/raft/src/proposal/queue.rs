@@ -1,5 +1,5 @@
 //! The queue of the commands that wait for a log entry. Requests push their commands, and the
-//! proposer task takes them in batches, one batch for each entry.
+//! proposal sender takes them in batches, one batch for each entry.
 //!
 //! The member's own commands go first. The commands of clients are in two lanes, cheap and
 //! expensive, which take turns. So a cheap command never shares an entry with an expensive one, and
@@ -11,8 +11,8 @@
 //! an amount that is called its *charge*. This delays the next command at most until the commands
 //! that wait now have been taken, and not at all if the first command is never proposed.
 //!
-//! The number and size of the commands are limited, and so is the cost of a batch. The proposer is
-//! woken once for many commands.
+//! The number and size of the commands are limited, and so is the cost of a batch. The proposal
+//! sender is woken once for many commands.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub struct ProposalFlow {
 
 /// On whose behalf a command is proposed.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Origin<'a> {
+pub(crate) enum Submitter<'a> {
     /// This member itself, under any leader.
     Member,
     /// This member as the leader of a term. The command is valid only in that term.
@@ -224,13 +224,13 @@ impl Queue {
         &self,
         command: Command,
         waiter: Waiter,
-        origin: Origin<'_>,
+        submitter: Submitter<'_>,
     ) -> Result<(), ProposeError> {
         let bytes = command.encoded_len();
-        let (flow, cost, term) = match origin {
-            Origin::Member => (None, bytes as u64, None),
-            Origin::Leader(term) => (None, bytes as u64, Some(term)),
-            Origin::Client(flow, work) => {
+        let (flow, cost, term) = match submitter {
+            Submitter::Member => (None, bytes as u64, None),
+            Submitter::Leader(term) => (None, bytes as u64, Some(term)),
+            Submitter::Client(flow, work) => {
                 (Some(flow), MAX_ENTRY_COST.min(bytes as u64 + work), None)
             }
         };
@@ -333,7 +333,7 @@ impl Queue {
         self.wake();
     }
 
-    /// Wakes the proposer because there may be a leader now.
+    /// Wakes the proposal sender because there may be a leader now.
     pub(crate) fn wake(&self) {
         self.filled.notify_one();
     }

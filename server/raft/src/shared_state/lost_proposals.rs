@@ -1,5 +1,5 @@
 //! Notices that the large proposals of this follower keep getting lost on the way to its leader, as
-//! with a wrong MTU. The proposer records each loss and each arrival here.
+//! with a wrong MTU. The proposal sender records each loss and each arrival here.
 //!
 //! A proposal is lost if its connection ends or is given up. That does not happen while its bytes
 //! still arrive, however slowly.

@@ -1,4 +1,4 @@
-//! The requests of this member that wait until their log entry is applied here. The proposer
+//! The requests of this member that wait until their log entry is applied here. The proposal sender
 //! registers them, and the task that applies entries completes them.
 //!
 //! Whichever member leads, a client gets its response when this member has applied the entry. So a

@@ -16,9 +16,9 @@ pub(crate) async fn put(raft: RaftHandle, key: String, bytes: usize) -> Result<(
     Ok(())
 }
 
-struct Proposer(RaftHandle);
+struct RaftClient(RaftHandle);
 
-impl Client for Proposer {
+impl Client for RaftClient {
     async fn put(&mut self, request: PutRequest) -> Result<i64, String> {
         let proposed = self.0.propose(command(Request::Put(request))).await;
         let outcome = proposed.map_err(|error| error.to_string())?;
@@ -31,7 +31,7 @@ pub(crate) struct Load(Writers);
 impl Load {
     /// Starts one writer for each of these members; a member can be given several times.
     pub(crate) fn start(members: &[&Member]) -> Self {
-        let clients = members.iter().map(|member| Proposer(member.raft.clone()));
+        let clients = members.iter().map(|member| RaftClient(member.raft.clone()));
         Self(Writers::start("load/", 8, clients))
     }
 

@@ -12,9 +12,9 @@ fn put(key: &'static str, value: &Bytes) -> Command {
     requests::command(Request::Put(requests::put(key, value.clone())))
 }
 
-fn push(queue: &Queue, key: &'static str, origin: Origin<'_>) -> OutcomeReceiver {
+fn push(queue: &Queue, key: &'static str, submitter: Submitter<'_>) -> OutcomeReceiver {
     let (waiter, receiver) = Waiter::new(Instant::now());
-    let pushed = queue.push(put(key, &Bytes::new()), waiter, origin);
+    let pushed = queue.push(put(key, &Bytes::new()), waiter, submitter);
     pushed.expect("free capacity");
     receiver
 }
@@ -38,7 +38,7 @@ fn fill(queue: &Queue, flow: &ProposalFlow, value: &Bytes, since: Instant) -> us
         queue.push(
             put("", value),
             Waiter::new(since).0,
-            Origin::Client(flow, 0),
+            Submitter::Client(flow, 0),
         )
     };
     std::iter::repeat_with(push)
@@ -49,7 +49,7 @@ fn fill(queue: &Queue, flow: &ProposalFlow, value: &Bytes, since: Instant) -> us
 #[test]
 fn limits_the_cost_of_a_batch_but_takes_at_least_one_command() {
     let queue = Queue::new(MAX_BYTES);
-    let _waiting = ["1", "2", "3"].map(|key| push(&queue, key, Origin::Member));
+    let _waiting = ["1", "2", "3"].map(|key| push(&queue, key, Submitter::Member));
     assert_eq!(
         [1, 1000, 1000].map(|cost| take(&queue, cost)),
         ["1", "23", ""]
@@ -80,7 +80,7 @@ fn a_full_queue_has_a_bounded_reserve_for_other_connections() {
     let (queue, value) = (Queue::new(MAX_BYTES), vec![0; 1 << 20].into());
     let fill = || fill(&queue, &ProposalFlow::default(), &value, Instant::now());
     assert_eq!([(); 4].map(|()| fill()), [15, 1, 1, 0]);
-    let _neighbour = push(&queue, "n", Origin::Client(&ProposalFlow::default(), 0));
+    let _neighbour = push(&queue, "n", Submitter::Client(&ProposalFlow::default(), 0));
     assert_eq!(take(&queue, MAX_COST), "n");
 }
 
@@ -96,7 +96,7 @@ fn an_empty_queue_accepts_a_command_of_any_size() {
 #[test]
 fn a_cancelled_command_is_removed_from_the_queue() {
     let queue = Queue::new(MAX_BYTES);
-    drop(push(&queue, "cancelled", Origin::Member));
+    drop(push(&queue, "cancelled", Submitter::Member));
     assert_eq!((take(&queue, 1000), queue.len()), (String::new(), 0));
 }
 
@@ -108,12 +108,12 @@ fn connections_get_equal_shares_of_the_cost() {
     drop(push(
         &queue,
         "",
-        Origin::Client(&ProposalFlow::default(), 31_000),
+        Submitter::Client(&ProposalFlow::default(), 31_000),
     ));
-    let _large = [(); 4].map(|()| push(&queue, "L", Origin::Client(&large, 31_000)));
-    let _small = [(); 7].map(|()| push(&queue, "s", Origin::Client(&small, 10_000)));
+    let _large = [(); 4].map(|()| push(&queue, "L", Submitter::Client(&large, 31_000)));
+    let _small = [(); 7].map(|()| push(&queue, "s", Submitter::Client(&small, 10_000)));
     assert_eq!(take(&queue, 55_000), "Lss");
-    let _late = push(&queue, "n", Origin::Client(&late, 0));
+    let _late = push(&queue, "n", Submitter::Client(&late, 0));
     assert_eq!(take(&queue, 115_000), "nssLsssL");
 }
 
@@ -140,14 +140,14 @@ impl BusyLane {
     }
 
     fn refill(&mut self, index: usize) {
-        let origin = Origin::Client(&self.flows[index], self.work);
+        let submitter = Submitter::Client(&self.flows[index], self.work);
         self.waiting
-            .push(push(&self.queue, &Self::KEYS[index..=index], origin));
+            .push(push(&self.queue, &Self::KEYS[index..=index], submitter));
     }
 
     /// Serves a command of another connection, and returns the number of commands that were served before it.
     fn serve(&mut self, flow: &ProposalFlow, work: u64) -> usize {
-        let _waiting = push(&self.queue, "!", Origin::Client(flow, work));
+        let _waiting = push(&self.queue, "!", Submitter::Client(flow, work));
         let mut ahead = 0;
         while let Some(index) = Self::KEYS.find(&take(&self.queue, 1)) {
             self.refill(index);
@@ -173,7 +173,7 @@ fn a_large_command_delays_the_next_one_by_at_most_one_pass_through_the_lane() {
 fn commands_that_were_never_proposed_leave_no_debt() {
     let mut lane = BusyLane::new(200_000);
     let flow = ProposalFlow::default();
-    drop([(); 100].map(|()| push(&lane.queue, "?", Origin::Client(&flow, 200_000))));
+    drop([(); 100].map(|()| push(&lane.queue, "?", Submitter::Client(&flow, 200_000))));
     lane.queue
         .expire(Instant::now(), Duration::MAX, |_| ProposeError::Timeout);
     assert_eq!(lane.serve(&flow, 200_000), 24);
@@ -183,25 +183,25 @@ fn commands_that_were_never_proposed_leave_no_debt() {
 fn own_commands_go_first_and_expensive_ones_take_turns_with_cheap_ones() {
     let queue = Queue::new(MAX_BYTES);
     let [flood, neighbour] = [(); 2].map(|()| ProposalFlow::default());
-    let _flood = [(); 3].map(|()| push(&queue, "E", Origin::Client(&flood, MAX_COST)));
+    let _flood = [(); 3].map(|()| push(&queue, "E", Submitter::Client(&flood, MAX_COST)));
     assert_eq!(take(&queue, MAX_COST), "E");
-    let _waiting = [Origin::Client(&neighbour, 0), Origin::Member]
+    let _waiting = [Submitter::Client(&neighbour, 0), Submitter::Member]
         .into_iter()
         .zip(["n", "o"])
-        .map(|(origin, key)| push(&queue, key, origin))
+        .map(|(submitter, key)| push(&queue, key, submitter))
         .collect::<Vec<_>>();
     assert_eq!([(); 2].map(|()| take(&queue, MAX_COST)), ["o", "n"]);
-    let _next = push(&queue, "n", Origin::Client(&neighbour, 0));
+    let _next = push(&queue, "n", Submitter::Client(&neighbour, 0));
     assert_eq!([(); 3].map(|()| take(&queue, MAX_COST)), ["E", "n", "E"]);
 }
 
 #[test]
 fn decisions_of_a_leader_have_separate_entries() {
-    use Origin::{Leader, Member};
+    use Submitter::{Leader, Member};
     let queue = Queue::new(MAX_BYTES);
     drop(push(&queue, "cancelled", Leader(6)));
-    let _waiting =
-        [Member, Member, Leader(7), Leader(8), Member].map(|origin| push(&queue, "v", origin));
+    let _waiting = [Member, Member, Leader(7), Leader(8), Member]
+        .map(|submitter| push(&queue, "v", submitter));
     let batches = std::iter::from_fn(|| queue.take_batch(1000));
     let batches: Vec<_> = batches
         .map(|batch| (batch.term, batch.commands.len()))
@@ -212,8 +212,12 @@ fn decisions_of_a_leader_have_separate_entries() {
 #[test]
 fn drops_only_decisions_of_other_terms() {
     let queue = Queue::new(MAX_BYTES);
-    let origins = [Origin::Leader(7), Origin::Member, Origin::Leader(8)];
-    let mut queued = origins.map(|origin| push(&queue, "v", origin));
+    let submitters = [
+        Submitter::Leader(7),
+        Submitter::Member,
+        Submitter::Leader(8),
+    ];
+    let mut queued = submitters.map(|submitter| push(&queue, "v", submitter));
     let bytes = queue.queued.lock().bytes;
     queue.drop_other_terms(Some(8));
     assert_eq!(queue.len(), 2);
@@ -230,7 +234,7 @@ fn drops_only_decisions_of_other_terms() {
 #[test]
 fn commands_that_were_not_appended_are_returned_to_the_front() {
     let (queue, flow) = (Queue::new(MAX_BYTES), ProposalFlow::default());
-    let _waiting = ["1", "2"].map(|key| push(&queue, key, Origin::Client(&flow, 0)));
+    let _waiting = ["1", "2"].map(|key| push(&queue, key, Submitter::Client(&flow, 0)));
     queue.put_back(queue.take_batch(1).expect("a batch"));
     assert_eq!([(); 2].map(|()| take(&queue, 1000)), ["1", "2"]);
     assert_eq!(queue.queued.lock().bytes, 0);

@@ -23,7 +23,7 @@ use metastore_migration::{compare_hashes, record_of};
 const ADVICE: &str =
     "use the archive that was started for this snapshot, without files of another one";
 
-pub(crate) struct HistoryCheck<'e> {
+pub(crate) struct OverlapCheck<'e> {
     engine: &'e Arc<dyn Engine>,
     /// The revision of the snapshot.
     snapshot: i64,
@@ -37,7 +37,7 @@ pub(crate) struct HistoryCheck<'e> {
     is_snapshot_compared: bool,
 }
 
-impl<'e> HistoryCheck<'e> {
+impl<'e> OverlapCheck<'e> {
     pub(crate) fn new(engine: &'e Arc<dyn Engine>, snapshot: i64, compacted: i64) -> Self {
         Self {
             engine,

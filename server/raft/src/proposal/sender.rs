@@ -49,7 +49,7 @@ const OUTCOME_GRACE_PERIOD: Duration = Duration::from_millis(100);
 /// Interval between two checks of whether commands have waited for too long.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(crate) struct Proposer {
+pub(crate) struct ProposalSender {
     queue: Arc<Queue>,
     replica: Arc<Replica>,
     /// The sequence number of the last attempt, by which this member recognizes its own entries.
@@ -65,7 +65,7 @@ pub(crate) struct Proposer {
     is_busy: bool,
 }
 
-impl Proposer {
+impl ProposalSender {
     /// The sequence numbers from `first_sequence` on must not have been used by an earlier run of
     /// this member.
     pub(crate) fn new(queue: Arc<Queue>, replica: Arc<Replica>, first_sequence: u64) -> Self {
