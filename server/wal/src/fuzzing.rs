@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use metastore_fuzzing::{Decoder, directory, join_parts, split_parts};
+use metastore_member_id::MemberId;
 
 use super::disk::Directory;
 use super::format::{HEADER_BYTES, SECTOR, apply_mask, is_zero, record_bytes};
@@ -193,7 +194,7 @@ fn append(log: &Wal<RawEntry>, term: u64, indexes: std::ops::Range<u64>, bytes: 
 fn vote(log: &Wal<RawEntry>, term: u64) {
     let vote = Vote {
         term,
-        member: 7,
+        member: Some(MemberId::new(7)),
         granted: true,
     };
     wait(|done| log.save_vote(vote, done));

@@ -2,6 +2,10 @@
 //! and the term of each index. It is kept in memory, so these questions need no I/O, and each
 //! segment begins with a copy of it.
 
+use std::fmt;
+
+use metastore_member_id::MemberId;
+
 use super::error::Error;
 
 /// A position in the log. Positions are ordered as in raft, by term first.
@@ -12,13 +16,25 @@ pub struct Position {
 }
 
 /// The vote of this member in a term.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Vote {
     pub term: u64,
-    /// The candidate.
-    pub member: u64,
+    /// The candidate. `None` uses up the vote of this term without giving it to any member.
+    pub member: Option<MemberId>,
     /// Whether a quorum has granted the vote, so that the candidate is the leader.
     pub granted: bool,
+}
+
+/// Shows the candidate as the number that the log stores.
+impl fmt::Debug for Vote {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Vote")
+            .field("term", &self.term)
+            .field("member", &MemberId::to_optional(self.member))
+            .field("granted", &self.granted)
+            .finish()
+    }
 }
 
 /// The state of a log without its entries.

@@ -6,6 +6,7 @@
 //! begin.
 
 use bytes::BufMut;
+use metastore_member_id::MemberId;
 
 use super::format::ByteReader;
 use super::log_summary::{LogSummary, Position, TermRun, Vote};
@@ -101,7 +102,7 @@ pub(super) fn put_vote(out: &mut Vec<u8>, vote: Vote) {
 
 fn put_vote_fields(out: &mut Vec<u8>, vote: Vote) {
     out.put_u64_le(vote.term);
-    out.put_u64_le(vote.member);
+    out.put_u64_le(MemberId::to_optional(vote.member));
     out.put_u8(u8::from(vote.granted));
 }
 
@@ -233,7 +234,7 @@ fn decode_position(input: &mut ByteReader<'_>) -> Option<Position> {
 fn decode_vote(input: &mut ByteReader<'_>) -> Option<Vote> {
     Some(Vote {
         term: input.u64()?,
-        member: input.u64()?,
+        member: MemberId::from_optional(input.u64()?),
         granted: input.u8()? != 0,
     })
 }
@@ -319,7 +320,7 @@ mod tests {
         let log_summary = LogSummary {
             vote: Some(Vote {
                 term: 3,
-                member: 9,
+                member: Some(MemberId::new(9)),
                 granted: true,
             }),
             purged: None,
@@ -350,7 +351,7 @@ mod tests {
         }));
         let vote = Vote {
             term: 1,
-            member: 2,
+            member: Some(MemberId::new(2)),
             granted: false,
         };
         let mut out = Vec::new();

@@ -100,6 +100,7 @@ pub(crate) fn sole_voter(membership: Option<&[u8]>) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use metastore_member_id::MemberId;
     use metastore_wal::{Position, Vote};
 
     use super::*;
@@ -110,7 +111,7 @@ mod tests {
         log.last = Some(Position { term: 2, index: 9 });
         log.vote = Some(Vote {
             term: 3,
-            member: 7,
+            member: Some(MemberId::new(7)),
             granted: false,
         });
         for (term, index, is_sole_voter, is_lost) in [

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::mpsc;
 
+use metastore_member_id::MemberId;
 use metastore_proto::commandpb::Command;
 use metastore_state_machine::LogPosition;
 use metastore_wal::{self as wal, DurableCallback, Position, Vote, Wal};
@@ -128,7 +129,7 @@ pub fn create_log(directory: PathBuf, log: ContinuedLog) -> Result<(), wal::Erro
 
     let vote = Vote {
         term: log.term,
-        member: log.vote_for,
+        member: MemberId::from_optional(log.vote_for),
         granted: false,
     };
     // The log is written in order, so everything is durable when the vote is.
@@ -173,7 +174,10 @@ mod tests {
         let beginning = Position { term: 1, index: 0 };
         assert_eq!(log_summary.purged, Some(beginning));
         assert_eq!(log_summary.last, Some(beginning));
-        assert_eq!(log.vote().map(|vote| vote.member), Some(7));
+        assert_eq!(
+            log.vote().and_then(|vote| vote.member),
+            Some(MemberId::new(7))
+        );
     }
 
     #[test]
@@ -197,7 +201,10 @@ mod tests {
         assert_eq!(log_summary.last, Some(position(at(4, 107))));
         assert_eq!(log_summary.term_at(57), Some(3));
         let vote = log.vote().expect("a vote");
-        assert_eq!((vote.term, vote.member, vote.granted), (6, 5, false));
+        assert_eq!(
+            (vote.term, vote.member, vote.granted),
+            (6, Some(MemberId::new(5)), false)
+        );
         assert_eq!(log.read(8..200).expect("read").len(), 100);
     }
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
+use metastore_member_id::MemberId;
 use metastore_wal::{self as wal, Position, Wal};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader};
@@ -240,7 +241,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = wal::Vote {
             term: vote.leader_id.term,
-            member: vote.leader_id.voted_for,
+            member: MemberId::from_optional(vote.leader_id.voted_for),
             granted: vote.committed,
         };
 
@@ -445,10 +446,11 @@ fn log_id(position: Position) -> LogId {
 }
 
 fn raft_vote(vote: wal::Vote) -> Vote {
+    let candidate = MemberId::to_optional(vote.member);
     if vote.granted {
-        Vote::new_committed(vote.term, vote.member)
+        Vote::new_committed(vote.term, candidate)
     } else {
-        Vote::new(vote.term, vote.member)
+        Vote::new(vote.term, candidate)
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 use std::{env, fs};
 
+use metastore_member_id::MemberId;
 use metastore_wal::{Error, LogSpace, Options, Vote};
 
 use crate::disk_space::eventually;
@@ -176,7 +177,7 @@ fn process_with_limited_files() {
     assert!(matches!(result, Err(Error::Io { .. })));
     let vote = Vote {
         term: 9,
-        member: 1,
+        member: Some(MemberId::new(1)),
         granted: false,
     };
     assert!(

@@ -1,5 +1,6 @@
 //! Changes that raft forbids stop the caller.
 
+use metastore_member_id::MemberId;
 use metastore_wal::Vote;
 use tempfile::TempDir;
 
@@ -18,7 +19,7 @@ fn committed_log() -> (TempDir, Log) {
 fn vote_for_another(log: &Log, granted: bool) {
     let vote = Vote {
         term: 2,
-        member: 8,
+        member: Some(MemberId::new(8)),
         granted,
     };
     wait(|done| log.save_vote(vote, done));

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use metastore_member_id::MemberId;
 use metastore_wal::{LogSummary, Options, Position, Vote};
 use proptest::prelude::*;
 
@@ -176,7 +177,7 @@ impl Pair {
                 self.model.term += 1;
                 let vote = Vote {
                     term: self.model.term,
-                    member: 9,
+                    member: Some(MemberId::new(9)),
                     granted,
                 };
                 self.model.vote = Some(vote);

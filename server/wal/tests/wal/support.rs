@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::{fmt, fs};
 
 use bytes::Bytes;
+use metastore_member_id::MemberId;
 use metastore_wal::{self as wal, Error, Options, Position, Vote, Wal};
 use tempfile::TempDir;
 
@@ -133,7 +134,7 @@ pub(crate) fn append(log: &Log, items: Vec<TestEntry>) {
 pub(crate) fn vote(log: &Log, term: u64) {
     let vote = Vote {
         term,
-        member: 7,
+        member: Some(MemberId::new(7)),
         granted: false,
     };
     wait(|done| log.save_vote(vote, done));
