@@ -20,11 +20,11 @@ mod lease;
 mod lock;
 mod lock_queue;
 mod maintenance;
-mod proposer;
 mod reply;
 mod response_writer;
 mod usage;
 mod watch;
+mod write_submitter;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,11 +81,11 @@ impl Services {
         slow_log: &SlowLog,
         options: Options,
     ) -> Self {
-        let proposer = proposer::Proposer::new(node, authorizer, metrics, tracing);
+        let submitter = write_submitter::WriteSubmitter::new(node, authorizer, metrics, tracing);
         let kv = kv::KvService {
             node: node.clone(),
             authorizer: authorizer.clone(),
-            proposer: proposer.clone(),
+            submitter: submitter.clone(),
             metrics: metrics.clone(),
             tracing: tracing.clone(),
             slow_log: slow_log.clone(),
@@ -94,7 +94,7 @@ impl Services {
         let lease = lease::LeaseService {
             node: node.clone(),
             authorizer: authorizer.clone(),
-            proposer: proposer.clone(),
+            submitter: submitter.clone(),
             metrics: metrics.clone(),
             tracing: tracing.clone(),
             renewals: Arc::new(Semaphore::new(lease::MAX_CONCURRENT_RENEWALS)),
@@ -129,13 +129,13 @@ impl Services {
             maintenance: maintenance::MaintenanceService {
                 node: node.clone(),
                 authorizer: authorizer.clone(),
-                proposer: proposer.clone(),
+                submitter: submitter.clone(),
                 metrics: metrics.clone(),
             },
             auth: auth::AuthService {
                 node: node.clone(),
                 authorizer: authorizer.clone(),
-                proposer,
+                submitter,
                 metrics: metrics.clone(),
                 password_hasher: auth::PasswordHasher::new(options.bcrypt_cost),
                 highest_cost: Arc::default(),

@@ -38,7 +38,7 @@ use crate::command_cost::Summary;
 use crate::error::Error;
 use crate::options::Options;
 use growth::{Growths, Scope};
-use ledger::{Excess, Ledger, Verdict};
+use ledger::{Excess, Fit, Ledger};
 use limits::ScopeLimits;
 use recovery::Recovery;
 use report::{QuotaMetrics, largest_group, named_usage};
@@ -242,7 +242,7 @@ impl Quota {
         let (scope, error) = match attempt {
             Ok(Ok(permit)) => return Ok(permit),
             Ok(Err(excess)) => (excess.scope.clone(), self.scopes.error(&excess)),
-            Err(Reason::Alarm | Reason::History { .. }) => {
+            Err(Reason::Alarm | Reason::Compaction { .. }) => {
                 (Scope::Store, ApplyError::NoSpace.into())
             }
             Err(Reason::InFlight(_)) => return Err(Error::TooManyRequests),
@@ -256,9 +256,8 @@ impl Quota {
     fn has_room(&self, write: Write<'_>) -> bool {
         let growths = self.scopes.growths(write.command, write.recovers);
         let levels = |scope: &Scope| self.scopes.levels(scope, write.recovers);
-        let verdict = self.ledger.lock().check(&growths, levels, |_| false);
-        matches!(verdict, Verdict::Fits(_))
-            && !(write.recovers && self.is_near_quota(write.summary.bytes))
+        let fit = self.ledger.lock().check(&growths, levels, |_| false);
+        matches!(fit, Fit::Fits(_)) && !(write.recovers && self.is_near_quota(write.summary.bytes))
     }
 
     /// Decides about a write, and checks a rejection a second time.
@@ -299,12 +298,12 @@ impl Quota {
         match ledger.check(&growths, levels, |scope| {
             is_behind(&Reason::InFlight(scope.clone()))
         }) {
-            Verdict::Fits(reserves) => {
+            Fit::Fits(reserves) => {
                 ledger.add(&growths, reserves);
                 Ok(Ok(self.permit(summary, Some(growths))))
             }
-            Verdict::Exceeds(excess) => Ok(Err(excess)),
-            Verdict::Waits(scope) => Err(Reason::InFlight(scope)),
+            Fit::Exceeds(excess) => Ok(Err(excess)),
+            Fit::Waits(scope) => Err(Reason::InFlight(scope)),
         }
     }
 

@@ -3,8 +3,7 @@
 //!
 //! A [`Commit`] is all changes of one revision; it is unrelated to the commit of a raft entry.
 //! Commits come in the order of their revisions, and are shared by all streams. They are complete,
-//! unless the caller has asked only for some ranges. In the names of this module, "history" means a
-//! sequence of earlier commits.
+//! unless the caller has asked only for some ranges.
 
 use std::fmt;
 use std::ops::Range;
@@ -38,7 +37,7 @@ pub(crate) struct Change {
 
 /// The commits that one read of the store has returned.
 #[derive(Debug, Default)]
-pub(crate) struct History {
+pub(crate) struct PastCommits {
     pub(crate) commits: Vec<Arc<Commit>>,
     /// `commits` contains all commits from the requested revision up to this one.
     pub(crate) through: i64,
@@ -53,7 +52,7 @@ pub(crate) struct CommitPart {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum HistoryError {
+pub(crate) enum PastReadError {
     /// The first commit has more than [`EventLimits::revision_events`] changes, and must be read in
     /// parts.
     LargeCommit,
@@ -73,24 +72,27 @@ pub(crate) trait EventSource: Send + Sync + 'static {
     /// Returns the compaction revision; -1 if never compacted.
     fn compact_revision(&self) -> i64;
     /// Returns commits from revision `from` on: at least one, if it exists.
-    fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError>;
+    fn past_commits(&self, from: i64, limits: &EventLimits) -> Result<PastCommits, PastReadError>;
     /// Returns commits from revision `from` on that contain only the changes in some ranges.
     /// Returns `None` if that is impossible or too expensive, so that the caller must use
-    /// [`EventSource::history`] instead.
-    fn key_history(
+    /// [`EventSource::past_commits`] instead.
+    fn past_commits_in_ranges(
         &self,
         ranges: &[KeyRange],
         from: i64,
         limits: &EventLimits,
-    ) -> Result<Option<History>, HistoryError>;
+    ) -> Result<Option<PastCommits>, PastReadError>;
     /// Returns changes of the commit `from.main`, starting at `from`: at least one, if it exists.
-    fn commit_part(&self, from: Revision, limits: &EventLimits)
-    -> Result<CommitPart, HistoryError>;
+    fn commit_part(
+        &self,
+        from: Revision,
+        limits: &EventLimits,
+    ) -> Result<CommitPart, PastReadError>;
     /// Keeps the commits from revision `from` on available for reads with
     /// [`EventLimits::compacted`].
     fn pin(&self, from: i64) -> CommitPin;
     /// Returns the encoded key-value that was written at a revision.
-    fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, HistoryError>;
+    fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, PastReadError>;
     /// Returns whether reads never wait for a disk, so that they need no thread for blocking work.
     fn is_in_memory(&self) -> bool;
 }
@@ -130,10 +132,10 @@ impl Change {
 
     /// Loads the previous key-value, so that `prev` returns it. If it was compacted, the event has
     /// none. Can wait for a disk.
-    pub(crate) fn load_prev_kv(&self, source: &dyn EventSource) -> Result<(), HistoryError> {
+    pub(crate) fn load_prev_kv(&self, source: &dyn EventSource) -> Result<(), PastReadError> {
         if let (PrevKv::Stored(revision), None) = (&self.prev, self.loaded_prev.get()) {
             let kv = match source.kv_at(*revision) {
-                Err(HistoryError::Compacted(_)) => None,
+                Err(PastReadError::Compacted(_)) => None,
                 other => other?,
             };
             // Another task may have set the same value meanwhile.
@@ -171,10 +173,10 @@ pub(crate) fn check_compaction(
     source: &dyn EventSource,
     from: i64,
     limits: &EventLimits,
-) -> Result<(), HistoryError> {
+) -> Result<(), PastReadError> {
     let compact_revision = source.compact_revision();
     if from < compact_revision && !limits.compacted {
-        return Err(HistoryError::Compacted(compact_revision));
+        return Err(PastReadError::Compacted(compact_revision));
     }
     Ok(())
 }
@@ -199,7 +201,7 @@ fn change_of(event: Event) -> Change {
     Change::new(event.kind, event.kv, key, event.prev)
 }
 
-impl From<metastore_mvcc::Error> for HistoryError {
+impl From<metastore_mvcc::Error> for PastReadError {
     fn from(error: metastore_mvcc::Error) -> Self {
         match error {
             metastore_mvcc::Error::Compacted { compact_revision } => {
@@ -219,30 +221,30 @@ impl EventSource for Store {
         Store::compact_revision(self)
     }
 
-    fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError> {
+    fn past_commits(&self, from: i64, limits: &EventLimits) -> Result<PastCommits, PastReadError> {
         let page = self.events(from, limits)?;
         // The store has stopped before the first revision although it exists, so that revision has
         // too many events.
         if page.next == from && from <= page.revision {
-            return Err(HistoryError::LargeCommit);
+            return Err(PastReadError::LargeCommit);
         }
-        Ok(History {
+        Ok(PastCommits {
             through: (page.next - 1).min(page.revision),
             commits: commits_of(page.events),
         })
     }
 
-    fn key_history(
+    fn past_commits_in_ranges(
         &self,
         ranges: &[KeyRange],
         from: i64,
         limits: &EventLimits,
-    ) -> Result<Option<History>, HistoryError> {
+    ) -> Result<Option<PastCommits>, PastReadError> {
         let ranges = ranges
             .iter()
             .map(|range| metastore_proto::KeyRange::decode(&range.from, range.to.encode()));
         let page = self.key_events(&ranges.collect::<Vec<_>>(), from, limits)?;
-        Ok(page.map(|page| History {
+        Ok(page.map(|page| PastCommits {
             through: page.next - 1,
             commits: commits_of(page.events),
         }))
@@ -252,7 +254,7 @@ impl EventSource for Store {
         &self,
         from: Revision,
         limits: &EventLimits,
-    ) -> Result<CommitPart, HistoryError> {
+    ) -> Result<CommitPart, PastReadError> {
         let (events, next) = self.revision_events(from, limits)?;
         let changes = events.into_iter().map(change_of).collect();
         Ok(CommitPart { changes, next })
@@ -262,7 +264,7 @@ impl EventSource for Store {
         Arc::new(self.pin_events(from))
     }
 
-    fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, HistoryError> {
+    fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, PastReadError> {
         Ok(Store::value_at(self, revision)?)
     }
 

@@ -14,7 +14,7 @@ pub(crate) struct Options {
     /// keeps its newest events too.
     pub(crate) ring_bytes: usize,
     /// Maximum number of streams that read from the store at the same time. Others wait.
-    pub(crate) history_readers: usize,
+    pub(crate) past_readers: usize,
     /// Maximum number of streams that are behind and get larger responses to catch up. Others get
     /// the usual size.
     pub(crate) large_batch_streams: usize,
@@ -27,7 +27,7 @@ impl Default for Options {
     fn default() -> Self {
         Self {
             ring_bytes: 32 << 20,
-            history_readers: 4,
+            past_readers: 4,
             large_batch_streams: 16,
             commit_events: 10_000,
         }

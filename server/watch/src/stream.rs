@@ -27,7 +27,7 @@ use std::task::{Context, Poll};
 
 use metastore_proto::etcdserverpb::WatchCreateRequest;
 
-use self::batching::{FetchStep, HistoryFetch};
+use self::batching::{FetchStep, PastFetch};
 pub use self::cache_progress::{CacheSlot, RevisionReads};
 use self::delivery::Fragments;
 use self::progress::ProgressReporter;
@@ -80,7 +80,7 @@ pub struct WatchStream {
     /// The read that loads the previous key-values for the next watch of the batch.
     prevs: Option<PendingRead<()>>,
     /// The read of commits from the store, if one is in progress or waits to be used.
-    fetch: Option<HistoryFetch>,
+    fetch: Option<PastFetch>,
     /// The responses that end a watch, because it is compacted or the store has failed. They are
     /// sent first.
     end_responses: VecDeque<WatchResponse>,

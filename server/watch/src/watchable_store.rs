@@ -27,7 +27,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 
 use self::large_commit::SharedCommits;
-use crate::event_source::{Commit, EventSource, History, HistoryError, check_compaction};
+use crate::event_source::{Commit, EventSource, PastCommits, PastReadError, check_compaction};
 use crate::key_range::KeyRange;
 use crate::large_batches::LargeBatchPermits;
 use crate::options::Options;
@@ -64,7 +64,7 @@ pub struct Counts {
 }
 
 /// A read from the store in progress.
-pub(crate) type PendingRead<T> = Pin<Box<dyn Future<Output = Result<T, HistoryError>> + Send>>;
+pub(crate) type PendingRead<T> = Pin<Box<dyn Future<Output = Result<T, PastReadError>> + Send>>;
 
 /// Matches commits with the watched ranges, and notifies the streams. All streams share one
 /// dispatcher.
@@ -82,7 +82,7 @@ pub(crate) struct Dispatcher {
     /// The changes of large commits that streams have read, for other streams with the same ranges.
     shared_commits: Arc<SharedCommits>,
     notifier: Arc<CommitNotifier>,
-    /// Limits the concurrent reads of the store; see [`Options::history_readers`].
+    /// Limits the concurrent reads of the store; see [`Options::past_readers`].
     readers: Arc<Semaphore>,
     /// Limits the streams that get larger responses to catch up; see
     /// [`Options::large_batch_streams`].
@@ -126,7 +126,7 @@ impl WatchableStore {
             commit_events: options.commit_events,
             shared_commits: Arc::default(),
             notifier: Arc::default(),
-            readers: Arc::new(Semaphore::new(options.history_readers.max(1))),
+            readers: Arc::new(Semaphore::new(options.past_readers.max(1))),
             large_batches: LargeBatchPermits::new(options.large_batch_streams),
             retired_events: AtomicU64::new(0),
             early_requests: AtomicU64::new(0),
@@ -338,12 +338,12 @@ impl Dispatcher {
         // `Err` has the last revision that cannot be matched. If commits are compacted, those from
         // the compaction revision on can still be read. After any other failure, all up to `target`
         // are left to the streams.
-        let result = match self.source.history(matched + 1, &limits) {
-            Ok(history) if history.through > matched => Ok(history),
-            Err(HistoryError::LargeCommit) => {
+        let result = match self.source.past_commits(matched + 1, &limits) {
+            Ok(past) if past.through > matched => Ok(past),
+            Err(PastReadError::LargeCommit) => {
                 return self.match_part(Revision::start_of(matched + 1), wakers);
             }
-            Err(HistoryError::Compacted(revision)) if revision > matched + 1 => Err(revision - 1),
+            Err(PastReadError::Compacted(revision)) if revision > matched + 1 => Err(revision - 1),
             Ok(_) | Err(_) => Err(target),
         };
         self.publish(matched, result, wakers);
@@ -352,7 +352,7 @@ impl Dispatcher {
 
     /// Notifies the streams of the commits after `matched`. If these could not be read, `result` is
     /// `Err` with the last of their revisions, and every stream must search them itself.
-    fn publish(&self, matched: i64, result: Result<History, i64>, wakers: &mut Vec<Waker>) {
+    fn publish(&self, matched: i64, result: Result<PastCommits, i64>, wakers: &mut Vec<Waker>) {
         let mut registry = self.registry.lock();
         if self.matched() != matched {
             // The commits were skipped while they were being read, because there were no watches
@@ -361,7 +361,7 @@ impl Dispatcher {
         }
 
         let through = match result {
-            Ok(History { commits, through }) => {
+            Ok(PastCommits { commits, through }) => {
                 for commit in &commits {
                     registry.match_commit(commit);
                 }
@@ -416,25 +416,26 @@ impl Dispatcher {
 
     /// Reads commits for a stream that has not caught up. If `ranges` is given, the changes of
     /// other keys may be missing.
-    pub(crate) fn read_history(
+    pub(crate) fn read_past(
         &self,
         from: i64,
         ranges: Option<Vec<KeyRange>>,
         limits: EventLimits,
-    ) -> PendingRead<History> {
+    ) -> PendingRead<PastCommits> {
         self.read(move |source| {
-            let of_keys = ranges.map(|ranges| source.key_history(&ranges, from, &limits));
-            let history = match of_keys.transpose()?.flatten() {
-                Some(history) => history,
-                None => source.history(from, &limits)?,
+            let of_keys =
+                ranges.map(|ranges| source.past_commits_in_ranges(&ranges, from, &limits));
+            let past = match of_keys.transpose()?.flatten() {
+                Some(past) => past,
+                None => source.past_commits(from, &limits)?,
             };
             check_compaction(source, from, &limits)?;
-            if history.through < from {
-                return Err(HistoryError::Failed(format!(
+            if past.through < from {
+                return Err(PastReadError::Failed(format!(
                     "no history from revision {from} on"
                 )));
             }
-            Ok(history)
+            Ok(past)
         })
     }
 
@@ -448,10 +449,10 @@ impl Dispatcher {
     }
 
     /// Runs `read` on a thread for blocking work, as soon as fewer than
-    /// [`Options::history_readers`] reads are running.
+    /// [`Options::past_readers`] reads are running.
     fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&dyn EventSource) -> Result<T, HistoryError> + Send + 'static,
+        read: impl FnOnce(&dyn EventSource) -> Result<T, PastReadError> + Send + 'static,
     ) -> PendingRead<T> {
         let source = self.source.clone();
         if source.is_in_memory() {
@@ -491,6 +492,6 @@ impl<T> Drop for AbortOnDrop<T> {
     }
 }
 
-fn read_task_error(error: &dyn fmt::Display) -> HistoryError {
-    HistoryError::Failed(error.to_string())
+fn read_task_error(error: &dyn fmt::Display) -> PastReadError {
+    PastReadError::Failed(error.to_string())
 }

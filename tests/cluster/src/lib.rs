@@ -4,8 +4,8 @@
 //! revision than before. Then [`verify`] checks that all acknowledged writes exist and that all members have the same
 //! data. The faults are signals ([`faults`]), a small file system that fills up ([`disk`]), a file system that loses
 //! unsynced data ([`power`]), slow or closed connections ([`proxy`]), and connections that are dropped by their
-//! sender ([`filter`]). A wall clock can step ([`clock`]). `tests/history` checks whether the responses to concurrent
-//! clients are linearizable.
+//! sender ([`filter`]). A wall clock can step ([`clock`]). `tests/linearizability` checks whether
+//! the responses to concurrent clients are linearizable.
 //!
 //! Of MetaStore's implementation, the tests know only the names of its files.
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use metastore_harness::Clients;
-use metastore_history::{Acknowledgements, Client, Writers, Writes};
+use metastore_linearizability::{Acknowledgements, Client, Writers, Writes};
 use metastore_proto::etcdserverpb::PutRequest;
 use tokio::sync::watch;
 

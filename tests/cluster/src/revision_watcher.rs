@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use metastore_harness::Clients;
 use metastore_harness::requests::{RangeExt, get};
-use metastore_history::Acknowledgements;
+use metastore_linearizability::Acknowledgements;
 use tokio::task::JoinSet;
 
 use crate::client::lazy_clients;

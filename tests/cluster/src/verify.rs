@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use metastore_harness::requests::{RangeExt, get, prefix_end, range};
 use metastore_harness::{Clients, Cluster};
-use metastore_history::{Writes, value_of};
+use metastore_linearizability::{Writes, value_of};
 use metastore_proto::etcdserverpb::{HashKvRequest, HashKvResponse};
 use metastore_proto::mvccpb::KeyValue;
 

@@ -6,7 +6,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use metastore_history::{Client, History, Registers, Shape, Writers, Writes, check};
+use metastore_linearizability::{Client, Recording, Registers, Shape, Writers, Writes, check};
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 use metastore_proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
@@ -61,7 +61,7 @@ pub struct Writer {
 struct Responses {
     writes: Writes,
     longest_gap: Duration,
-    history: History,
+    recording: Recording,
 }
 
 impl Cluster {
@@ -205,7 +205,7 @@ impl Writer {
             .filter(|key| !stored.contains(*key))
             .collect();
         ensure!(lost.is_empty(), "acknowledged, and lost: {lost:?}");
-        check(&responses.history)?;
+        check(&responses.recording)?;
         Ok(responses)
     }
 }
@@ -245,7 +245,7 @@ async fn run_clients(to: Endpoint, stopped: oneshot::Receiver<()>) -> Result<Res
     Ok(Responses {
         longest_gap: writes.longest_pause(start, Instant::now()),
         writes,
-        history: registers.finish().await?,
+        recording: registers.finish().await?,
     })
 }
 

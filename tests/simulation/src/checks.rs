@@ -1,27 +1,27 @@
-//! Checks of what clients and members have recorded. They are pure, so each of them has tests with histories that it must
-//! reject.
+//! Checks of what clients and members have recorded. They are pure, so each of them has tests with
+//! recordings that it must reject.
 
+pub(crate) mod change_recorder;
 pub(crate) mod groups;
-pub(crate) mod history_recorder;
 pub(crate) mod leases;
 pub(crate) mod lists;
 pub(crate) mod metrics;
 pub(crate) mod owners;
+pub(crate) mod recorded_changes;
 pub(crate) mod revisions;
-pub(crate) mod store_history;
 pub(crate) mod watches;
 pub(crate) mod writes;
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
-use metastore_history::History;
+use metastore_linearizability::Recording;
 
 use leases::Lease;
 use lists::List;
 use owners::Ownership;
+use recorded_changes::RecordedChanges;
 use revisions::Response;
-use store_history::StoreHistory;
 use watches::Watch;
 use writes::{Rejection, Write};
 
@@ -44,7 +44,7 @@ impl Conditions {
 /// What the clients of a simulation have seen.
 #[derive(Default)]
 pub(crate) struct Records {
-    pub(crate) registers: History,
+    pub(crate) registers: Recording,
     pub(crate) leases: Vec<Lease>,
     pub(crate) lists: Vec<List>,
     /// The owners of one lock.
@@ -61,7 +61,11 @@ pub(crate) struct Records {
 
 impl Records {
     /// Fails if the members have violated a guarantee. Returns the number of responses that are linearizable.
-    pub(crate) fn check(&self, history: &StoreHistory, conditions: Conditions) -> Result<usize> {
+    pub(crate) fn check(
+        &self,
+        recorded: &RecordedChanges,
+        conditions: Conditions,
+    ) -> Result<usize> {
         tracing::info!(
             leases = self.leases.len(),
             lists = self.lists.len(),
@@ -74,26 +78,26 @@ impl Records {
             writes = self.writes.len(),
             "checking what the clients have seen"
         );
-        let responses = metastore_history::check(&self.registers)?;
+        let responses = metastore_linearizability::check(&self.registers)?;
         for lease in &self.leases {
             leases::check(lease, conditions)?;
         }
         for list in &self.lists {
-            lists::check(list, history)?;
+            lists::check(list, recorded)?;
         }
         owners::check(&self.locks, conditions).context("lock")?;
         owners::check(&self.leaders, conditions).context("election")?;
         owners::check_observed(&self.observed)?;
         revisions::check(&self.responses)?;
         for watch in &self.watches {
-            let checked = watches::check(watch, history);
+            let checked = watches::check(watch, recorded);
             checked.map_err(|error| anyhow!("{error:#}, for {:?}", watch.request))?;
         }
         for write in &self.writes {
-            writes::check(write, history)?;
+            writes::check(write, recorded)?;
         }
         for rejection in &self.rejections {
-            writes::check_rejected(rejection, history)?;
+            writes::check_rejected(rejection, recorded)?;
         }
         Ok(responses)
     }

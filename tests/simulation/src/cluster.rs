@@ -10,7 +10,7 @@ use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
 
 use crate::address::Address;
-use crate::checks::history_recorder::HistoryRecorder;
+use crate::checks::change_recorder::ChangeRecorder;
 use crate::member::{Features, Member, MemberConfig};
 use crate::panics;
 use crate::world::World;
@@ -23,7 +23,7 @@ const LARGE_VALUE_BYTES: usize = 64 << 10;
 /// A cluster whose members have the addresses from 1 on.
 pub(crate) struct Cluster {
     pub(crate) world: World,
-    pub(crate) history: HistoryRecorder,
+    pub(crate) recorder: ChangeRecorder,
     /// The member that joins or is being replaced.
     pub(crate) changing: Option<Address>,
     features: Features,
@@ -43,7 +43,7 @@ impl Cluster {
     pub(crate) fn start(seed: u64, members: usize, features: Features) -> Result<Self> {
         let mut cluster = Self {
             world: World::new(seed, members + 1)?,
-            history: HistoryRecorder::default(),
+            recorder: ChangeRecorder::default(),
             changing: None,
             features,
             addresses: 1..members + 1,
@@ -186,7 +186,7 @@ impl Cluster {
         self.world.run_turn();
         for (address, node) in self.nodes() {
             // Another member, or the next call, adds what is missing.
-            if let Err(error) = self.history.read(node.store()) {
+            if let Err(error) = self.recorder.read(node.store()) {
                 tracing::debug!(%error, address, "the history of a member cannot be read");
             }
         }

@@ -106,9 +106,9 @@ pub(crate) fn simulate(plan: Plan) -> Result<Summary> {
     check_usage(&mut cluster)?;
     let member = cluster.members().into_iter().next();
     let node = member.and_then(|member| member.node());
-    let history = std::mem::take(&mut cluster.history);
-    let history = history.finish(node.context("no member runs")?.store())?;
-    let responses = records.check(&history, conditions)?;
+    let recorded = std::mem::take(&mut cluster.recorder);
+    let recorded = recorded.finish(node.context("no member runs")?.store())?;
+    let responses = records.check(&recorded, conditions)?;
     cluster.check_no_failure()?;
     Ok(Summary {
         responses,

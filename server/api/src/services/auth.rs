@@ -28,9 +28,9 @@ use metastore_proto::etcdserverpb::{
 use metastore_state_machine::{Auth, ROOT_ROLE, Response};
 use prost::Message;
 
-use super::proposer::Proposer;
 use super::reply::{Reply, current_header};
 use super::response_writer::ResponseWriter;
+use super::write_submitter::WriteSubmitter;
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, RpcError, unexpected_response_error};
 use crate::metrics::Metrics;
@@ -48,7 +48,7 @@ const MAX_UNKNOWN_NAME_BYTES: usize = 256;
 pub(super) struct AuthService {
     pub(super) node: Node,
     pub(super) authorizer: Authorizer,
-    pub(super) proposer: Proposer,
+    pub(super) submitter: WriteSubmitter,
     pub(super) metrics: Arc<Metrics>,
     pub(super) password_hasher: PasswordHasher,
     pub(super) highest_cost: Arc<HighestCost>,
@@ -125,7 +125,7 @@ impl AuthService {
 
     /// Commits a change of users or roles. The response has only a header.
     async fn commit(&self, credentials: &Credentials, request: Request, size: usize) -> Reply {
-        let applied = self.proposer.propose(credentials, request, size).await?;
+        let applied = self.submitter.propose(credentials, request, size).await?;
         Ok(ResponseWriter::new(&self.node.header(applied.revision)).finish())
     }
 
@@ -402,7 +402,7 @@ impl AuthService {
             requires_auth: false,
             connection: credentials.connection.clone(),
         };
-        let applied = self.proposer.propose(&anonymous, request, 0).await?;
+        let applied = self.submitter.propose(&anonymous, request, 0).await?;
         match applied.response {
             Response::Authentication { index } => Ok(secret.into_token(index)),
             other => Err(unexpected_response_error(&other)),

@@ -21,9 +21,9 @@ use metastore_proto::commandpb::command::Request;
 use metastore_state_machine::Response;
 use tokio::sync::watch;
 
-use super::proposer::Proposer;
 use super::reply::{LargeReply, Reply, current_header};
 use super::response_writer::ResponseWriter;
+use super::write_submitter::WriteSubmitter;
 use crate::caller::{Authorizer, Credentials};
 use crate::check;
 use crate::error::{self, RpcError, unexpected_response_error};
@@ -41,7 +41,7 @@ const DELETED: u32 = 2;
 pub(super) struct KvService {
     pub(super) node: Node,
     pub(super) authorizer: Authorizer,
-    pub(super) proposer: Proposer,
+    pub(super) submitter: WriteSubmitter,
     pub(super) metrics: Arc<Metrics>,
     pub(super) tracing: Tracing,
     pub(super) slow_log: SlowLog,
@@ -55,11 +55,11 @@ impl KvService {
         if let Err(error) = check::put(&put) {
             // `reject` proposes nothing. It returns `error`, unless the store is too full for the
             // put: as in etcd, that error comes first.
-            return Err(self.proposer.reject(Request::Put(put), error).await);
+            return Err(self.submitter.reject(Request::Put(put), error).await);
         }
 
         let applied = self
-            .proposer
+            .submitter
             .propose(credentials, Request::Put(put), size)
             .await?;
 
@@ -94,7 +94,7 @@ impl KvService {
             None => None,
         };
 
-        let applied = self.proposer.propose(credentials, request, size).await?;
+        let applied = self.submitter.propose(credentials, request, size).await?;
         let header = self.node.header(applied.revision);
         match applied.response {
             Response::DeleteRange { deleted, prev_kvs } => {
@@ -117,7 +117,7 @@ impl KvService {
         let physical = request.physical;
 
         let applied = self
-            .proposer
+            .submitter
             .propose(credentials, Request::Compaction(request), size)
             .await?;
         let Response::Compaction { done } = applied.response else {

@@ -23,9 +23,9 @@ use metastore_proto::etcdserverpb::{
 use metastore_state_machine::Response;
 use tokio::sync::Semaphore;
 
-use super::proposer::Proposer;
 use super::reply::{Reply, current_header};
 use super::response_writer::ResponseWriter;
+use super::write_submitter::WriteSubmitter;
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{RpcError, unexpected_response_error};
 use crate::metrics::Metrics;
@@ -47,7 +47,7 @@ pub(super) const MAX_CONCURRENT_RENEWALS: usize = 1024;
 pub(super) struct LeaseService {
     pub(super) node: Node,
     pub(super) authorizer: Authorizer,
-    pub(super) proposer: Proposer,
+    pub(super) submitter: WriteSubmitter,
     pub(super) metrics: Arc<Metrics>,
     pub(super) tracing: Tracing,
     /// Limits the renewals that are executed in batches.
@@ -87,10 +87,10 @@ impl LeaseService {
             // `reject` proposes nothing. It returns `error`, unless the store is too full for a new
             // lease: as in etcd, that error comes first. A revocation needs no space, so `revoke`
             // returns its error directly.
-            return Err(self.proposer.reject(request, error).await);
+            return Err(self.submitter.reject(request, error).await);
         }
 
-        let applied = self.proposer.propose(credentials, request, size).await?;
+        let applied = self.submitter.propose(credentials, request, size).await?;
         let Response::LeaseGrant { id, ttl } = applied.response else {
             return Err(unexpected_response_error(&applied.response));
         };
@@ -107,7 +107,7 @@ impl LeaseService {
         let request: LeaseRevokeRequest = decode(message)?;
         self.authorizer.require_authenticated(credentials).await?;
         let request = Request::LeaseRevoke(request);
-        let applied = self.proposer.propose(credentials, request, size).await?;
+        let applied = self.submitter.propose(credentials, request, size).await?;
         Ok(EncodedMessage::encode(&LeaseRevokeResponse {
             header: Some(self.node.header(applied.revision)),
         }))

@@ -22,8 +22,8 @@ use metastore_proto::etcdserverpb::{
 };
 use metastore_state_machine::Response;
 
-use super::proposer::Proposer;
 use super::reply::{Reply, current_header};
+use super::write_submitter::WriteSubmitter;
 use crate::caller::{Authorizer, Credentials};
 use crate::error::{self, unexpected_response_error};
 use crate::metrics::Metrics;
@@ -32,7 +32,7 @@ use crate::read_only;
 pub(super) struct MaintenanceService {
     pub(super) node: Node,
     pub(super) authorizer: Authorizer,
-    pub(super) proposer: Proposer,
+    pub(super) submitter: WriteSubmitter,
     pub(super) metrics: Arc<Metrics>,
 }
 
@@ -99,7 +99,7 @@ impl MaintenanceService {
         }
 
         let applied = self
-            .proposer
+            .submitter
             .propose(credentials, Request::Alarm(request), size)
             .await?;
         let Response::Alarm { alarms } = applied.response else {

@@ -56,7 +56,7 @@ async fn grant_lease(server: &TestServer) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_selected_stores_recover_from_too_much_history() {
+async fn only_the_selected_stores_recover_from_too_many_old_revisions() {
     for (recovery, key, recovers) in [
         (QuotaRecovery::Kubernetes, SYSTEM_NAMESPACE, true),
         (QuotaRecovery::Kubernetes, "compact_rev_key", true),
@@ -195,7 +195,7 @@ async fn a_prefix_at_its_limit_cannot_grow_even_with_concurrent_or_nested_writes
         r#"etcdserver: quota of prefix "/a/" exceeded: 10 keys used, limit 10"#
     );
 
-    // This store does not recover, so the history counts.
+    // This store does not recover, so old revisions count.
     let error = flood(&kv, |_| "/b\nkey".to_owned())
         .await
         .expect("too many bytes");

@@ -105,7 +105,7 @@ impl StoreInner {
                 }
             } else {
                 let to = covered_from.min(end);
-                next = self.collect_history(next, to, collector)?;
+                next = self.collect_from_engine(next, to, collector)?;
                 // A limit has ended the result.
                 if next < to {
                     break;
@@ -185,7 +185,7 @@ impl StoreInner {
 
     /// Collects the events in `[from, to)` from the engine. Returns the revision at which it
     /// stopped.
-    fn collect_history(
+    fn collect_from_engine(
         &self,
         from: Revision,
         to: Revision,

@@ -107,7 +107,7 @@ impl StoreInner {
             let width = (high - low) / INTERVALS + 1;
             let mut freed = vec![0; INTERVALS as usize];
             // A version that a revision below `low` already frees counts in the first interval.
-            self.visit_history(&mut |revision, bytes| {
+            self.visit_old_revisions(&mut |revision, bytes| {
                 if revision <= high {
                     freed[((revision - low).max(0) / width) as usize] += bytes;
                 }
@@ -128,7 +128,7 @@ impl StoreInner {
 
     /// Calls `visit` for each superseded version and each deletion, with the lowest revision whose
     /// compaction removes it, and with its size.
-    fn visit_history(&self, visit: &mut dyn FnMut(i64, u64)) {
+    fn visit_old_revisions(&self, visit: &mut dyn FnMut(i64, u64)) {
         let select = |leaf: &Leaf| leaf.version_count_bound() > 1;
         let _ = self.visit_leaves(ALL_KEYS, &select, &mut |leaf, range| {
             for entry in &leaf.entries()[range] {

@@ -100,7 +100,7 @@ fn compact(store: &Store, writer: &mut Writer, revision: i64) {
 }
 
 /// Returns the content before and after it is written to the engine, after compactions, and after restarts.
-fn history(deletion_events: usize) -> Vec<StoreContent> {
+fn contents_after_deletions(deletion_events: usize) -> Vec<StoreContent> {
     let directory = tempfile::tempdir().unwrap();
     let (store, mut writer) = start(&directory, deletion_events);
     write(&mut writer);
@@ -123,7 +123,10 @@ fn history(deletion_events: usize) -> Vec<StoreContent> {
 
 #[test]
 fn deletion_runs_behave_like_single_deletions() {
-    let (with_runs, with_events) = (history(0), history(usize::MAX));
+    let (with_runs, with_events) = (
+        contents_after_deletions(0),
+        contents_after_deletions(usize::MAX),
+    );
     for (step, (run_content, event_content)) in with_runs.iter().zip(&with_events).enumerate() {
         assert!(run_content == event_content, "step {step}");
     }

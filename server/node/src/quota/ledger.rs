@@ -47,7 +47,7 @@ pub(super) struct Excess {
     pub(super) level: Level,
 }
 
-pub(super) enum Verdict {
+pub(super) enum Fit {
     /// The write can be admitted. The value has the reserves that the write uses, in their state
     /// after the write.
     Fits(BTreeMap<Scope, Reserve>),
@@ -75,7 +75,7 @@ impl Ledger {
         growths: &Growths,
         levels: impl Fn(&Scope) -> Levels,
         is_behind: impl Fn(&Scope) -> bool,
-    ) -> Verdict {
+    ) -> Fit {
         let mut reserves = BTreeMap::new();
         let mut contended = None;
         for (scope, growth) in growths {
@@ -105,7 +105,7 @@ impl Ledger {
             {
                 if !level.has_room(added, 0) {
                     let scope = scope.clone();
-                    return Verdict::Exceeds(Excess { scope, unit, level });
+                    return Fit::Exceeds(Excess { scope, unit, level });
                 }
             }
 
@@ -114,12 +114,12 @@ impl Ledger {
         }
 
         match contended {
-            Some(scope) => Verdict::Waits(scope.clone()),
-            None => Verdict::Fits(reserves),
+            Some(scope) => Fit::Waits(scope.clone()),
+            None => Fit::Fits(reserves),
         }
     }
 
-    /// Counts a write that fits as in flight, and stores the `reserves` of its verdict. In its
+    /// Counts a write that fits as in flight, and stores the `reserves` of its [`Fit`]. In its
     /// other scopes the write fits without a reserve, which shows that they have room again. So
     /// their reserves are reset to the full amount.
     pub(super) fn add(&mut self, growths: &Growths, reserves: BTreeMap<Scope, Reserve>) {

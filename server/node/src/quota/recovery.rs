@@ -5,8 +5,6 @@
 //! The member compacts the oldest revisions. Meanwhile the store may exceed its quota by a margin,
 //! and beyond that margin writes wait. If current data fills the quota, only writes that add little
 //! or nothing are accepted.
-//!
-//! In the names of this file, `history` is the size of the old revisions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +37,7 @@ struct Space {
     /// The size of the current revisions.
     current: u64,
     /// The size of the old revisions, which a compaction can remove.
-    history: u64,
+    old_revisions: u64,
     /// The size of the writes that this member has admitted and not applied.
     admitted: u64,
 }
@@ -50,7 +48,7 @@ impl Space {
     }
 
     fn size(self) -> u64 {
-        self.current + self.history
+        self.current + self.old_revisions
     }
 
     /// Returns the bytes that a compaction should free, or `None` if it would free too little to be
@@ -58,20 +56,22 @@ impl Space {
     /// watchers and paginated lists.
     fn excess(self) -> Option<u64> {
         let room = (self.limit - self.margin()).saturating_sub(self.current);
-        let excess = self.history.saturating_sub(room.max(self.margin() / 4));
+        let excess = self
+            .old_revisions
+            .saturating_sub(room.max(self.margin() / 4));
         (excess > self.margin() / 8).then_some(excess)
     }
 
     /// Returns whether a group whose old revisions have this size holds at least a quarter of all
     /// old revisions.
-    fn is_much_history(self, group_history: u64) -> bool {
-        group_history >= self.history / 4
+    fn is_much_old_data(self, of_group: u64) -> bool {
+        of_group >= self.old_revisions / 4
     }
 
     /// Returns whether a write must wait for a compaction. A group that holds much of the old
     /// revisions gets only half of the margin, so that writes to other groups can go on.
-    fn must_wait(self, has_much_history: bool) -> bool {
-        let margin = if has_much_history {
+    fn must_wait(self, has_much_old_data: bool) -> bool {
+        let margin = if has_much_old_data {
             self.margin() / 2
         } else {
             self.margin()
@@ -167,12 +167,12 @@ impl Recovery {
         // Only a command with a put to which a quota applies can have to wait. `measure_puts`
         // returns whether the closure is true for any such put.
         let has_puts = measure_puts(command, |_| true);
-        let has_much_history = measure_puts(command, |put| {
+        let has_much_old_data = measure_puts(command, |put| {
             let group = self.store.grouping().prefix(&put.key);
-            space.is_much_history(self.store.group_usage(group).history_bytes)
+            space.is_much_old_data(self.store.group_usage(group).history_bytes)
         });
-        let reason = Reason::History {
-            has_much_history,
+        let reason = Reason::Compaction {
+            has_much_old_data,
             is_large: bytes >= LARGE_WRITE_BYTES,
         };
 
@@ -180,7 +180,7 @@ impl Recovery {
         // A write also waits if earlier ones wait for the same reason, so that it does not overtake
         // them.
         let can_change = can_compact || is_compacting || admitted > 0;
-        let must_wait = can_change && space.must_wait(has_much_history) || is_behind(&reason);
+        let must_wait = can_change && space.must_wait(has_much_old_data) || is_behind(&reason);
         if has_puts && must_wait {
             Some(reason)
         } else {
@@ -193,7 +193,7 @@ impl Recovery {
         Space {
             limit: self.limit,
             current,
-            history: self.store.logical_bytes().saturating_sub(current),
+            old_revisions: self.store.logical_bytes().saturating_sub(current),
             admitted,
         }
     }
@@ -284,11 +284,11 @@ impl Recovery {
 mod tests {
     use super::*;
 
-    fn space(current: u64, history: u64) -> Space {
+    fn space(current: u64, old_revisions: u64) -> Space {
         Space {
             limit: 1000,
             current,
-            history,
+            old_revisions,
             admitted: 0,
         }
     }
@@ -302,10 +302,10 @@ mod tests {
     }
 
     #[test]
-    fn the_group_with_the_history_waits_first() {
-        let waiting = |history| {
-            let space = space(100, history);
-            [800, 0].map(|of_group| space.must_wait(space.is_much_history(of_group)))
+    fn the_group_with_the_old_revisions_waits_first() {
+        let waiting = |old_revisions| {
+            let space = space(100, old_revisions);
+            [800, 0].map(|of_group| space.must_wait(space.is_much_old_data(of_group)))
         };
         assert_eq!(
             [950, 951, 1001].map(waiting),
@@ -324,7 +324,7 @@ mod tests {
     #[test]
     fn no_write_waits_unless_a_compaction_is_due() {
         for current in (0..3000).step_by(7) {
-            for space in (0..1200).map(|history| space(current, history)) {
+            for space in (0..1200).map(|old_revisions| space(current, old_revisions)) {
                 assert!(
                     !space.must_wait(true) || space.excess().is_some(),
                     "{space:?}"

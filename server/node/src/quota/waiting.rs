@@ -34,9 +34,9 @@ pub(super) enum Reason {
     /// The write waits for a compaction of old revisions. The fields split these writes into four
     /// queues, so that no write waits behind those of a group with many more old revisions, or
     /// behind much larger writes.
-    History {
+    Compaction {
         /// Whether the write puts a key into a group that has a large part of all old revisions.
-        has_much_history: bool,
+        has_much_old_data: bool,
         /// Whether the write has at least `LARGE_WRITE_BYTES`.
         is_large: bool,
     },

@@ -1,6 +1,6 @@
 //! Writers that propose their puts to members in this process.
 
-use metastore_history::{Client, Writers, Writes};
+use metastore_linearizability::{Client, Writers, Writes};
 use metastore_mvcc::Query;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::PutRequest;

@@ -21,7 +21,7 @@ use metastore_mvcc::EventLimits;
 
 use super::WatchStream;
 use crate::event_batch::MAX_REUSED_CAPACITY;
-use crate::event_source::{Commit, History, HistoryError};
+use crate::event_source::{Commit, PastCommits, PastReadError};
 use crate::response::WatchResponse;
 use crate::revision_queue::{QueueHead, RevisionSpan};
 use crate::watchable_store::PendingRead;
@@ -51,7 +51,7 @@ enum Reader {
 }
 
 /// A read of commits from the store, in progress or complete.
-pub(super) struct HistoryFetch {
+pub(super) struct PastFetch {
     reader: Reader,
     from: i64,
     /// Whether the read determines previous key-values.
@@ -63,8 +63,8 @@ pub(super) struct HistoryFetch {
 }
 
 enum FetchState {
-    Reading(PendingRead<History>),
-    Read(Result<History, HistoryError>),
+    Reading(PendingRead<PastCommits>),
+    Read(Result<PastCommits, PastReadError>),
 }
 
 /// The result of an attempt to build a batch.
@@ -120,7 +120,7 @@ impl WatchStream {
     fn next_batch(&mut self, cx: &mut Context<'_>) -> FetchStep {
         // A fetch has completed, and its result comes first.
         if !self.poll_fetch(cx) {
-            self.batch_from_history();
+            self.batch_from_past();
             return FetchStep::Progressed;
         }
 
@@ -336,12 +336,12 @@ impl WatchStream {
             };
             let is_filtered = reader == Reader::Unsynced && self.reads_own_changes();
             let ranges = is_filtered.then(|| self.group.ranges().cloned().collect());
-            self.fetch = Some(HistoryFetch {
+            self.fetch = Some(PastFetch {
                 reader,
                 from,
                 with_prev: limits.with_prev,
                 sets_created: is_filtered.then_some(self.sets_created),
-                state: FetchState::Reading(self.core.read_history(from, ranges, limits)),
+                state: FetchState::Reading(self.core.read_past(from, ranges, limits)),
             });
         }
     }
@@ -356,7 +356,7 @@ impl WatchStream {
             ..EventLimits::default()
         };
         let reading = self.core.read_large_commit(revision, ranges, limits);
-        self.fetch = Some(HistoryFetch {
+        self.fetch = Some(PastFetch {
             reader,
             from: revision,
             with_prev: limits.with_prev,
@@ -366,7 +366,7 @@ impl WatchStream {
     }
 
     /// Builds a batch from the result of the completed fetch, or handles its error.
-    fn batch_from_history(&mut self) {
+    fn batch_from_past(&mut self) {
         let Some(fetch) = self.fetch.take() else {
             return;
         };
@@ -394,30 +394,30 @@ impl WatchStream {
         // A read that was limited to the stream's ranges lacks the changes for sets that were
         // created later. That matters only for unsynced watches, because a new synced watch starts
         // after these commits.
-        let through = read.as_ref().map_or(from, |history| history.through);
+        let through = read.as_ref().map_or(from, |past| past.through);
         let is_missing_sets = reader == Reader::Unsynced
             && fetch
                 .sets_created
                 .is_some_and(|created| self.has_new_set_in(from..=through, created));
         match read {
-            Ok(history) if is_missing_sets || self.watches.need_prev_kv() && !fetch.with_prev => {
+            Ok(past) if is_missing_sets || self.watches.need_prev_kv() && !fetch.with_prev => {
                 // Meanwhile a watch was created that needs changes or previous key-values which
                 // this read lacks. The commits are read again. If changes were missing, the next
                 // read is not limited to the current ranges, because another new watch could make
                 // it useless again.
-                drop(history);
+                drop(past);
                 self.is_sparse &= !is_missing_sets;
             }
-            Err(HistoryError::LargeCommit) => self.fetch_large_commit(reader, from),
-            Ok(mut history) => {
-                history.commits.retain(|commit| commit.revision <= to);
-                let through = history.through.min(to);
-                let through = self.build_batch(reader, from, through, &history.commits, true);
+            Err(PastReadError::LargeCommit) => self.fetch_large_commit(reader, from),
+            Ok(mut past) => {
+                past.commits.retain(|commit| commit.revision <= to);
+                let through = past.through.min(to);
+                let through = self.build_batch(reader, from, through, &past.commits, true);
                 if reader == Reader::Synced {
                     self.queue.span_scanned(through);
                 }
             }
-            Err(HistoryError::Compacted(revision)) => self.skip_compacted(reader, revision),
+            Err(PastReadError::Compacted(revision)) => self.skip_compacted(reader, revision),
             Err(error) => {
                 for key in self.readers_at(reader, from) {
                     self.cancel_after_error(key, &error);

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use super::WatchStream;
 use crate::event_batch::{MissingData, NextWatch};
 use crate::event_encoding::EventList;
-use crate::event_source::HistoryError;
+use crate::event_source::PastReadError;
 use crate::response::WatchResponse;
 use crate::watches::{Mode, WatchKey};
 
@@ -161,14 +161,14 @@ impl WatchStream {
     }
 
     /// Removes a watch whose events cannot be read, and queues the response that tells the client.
-    pub(super) fn cancel_after_error(&mut self, key: WatchKey, error: &HistoryError) {
+    pub(super) fn cancel_after_error(&mut self, key: WatchKey, error: &PastReadError) {
         let Some(watch_id) = self.watches.get(key).map(|watch| watch.id) else {
             return;
         };
         let reason = match error {
-            HistoryError::LargeCommit => "a revision has too many events".to_owned(),
-            HistoryError::Failed(reason) => reason.clone(),
-            HistoryError::Compacted(revision) => format!("compacted at revision {revision}"),
+            PastReadError::LargeCommit => "a revision has too many events".to_owned(),
+            PastReadError::Failed(reason) => reason.clone(),
+            PastReadError::Compacted(revision) => format!("compacted at revision {revision}"),
         };
         self.remove(key);
         self.end_responses.push_back(WatchResponse::Cancelled {

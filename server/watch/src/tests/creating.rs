@@ -62,7 +62,7 @@ fn watch_without_start_revision_skips_unmatched_commits() {
 }
 
 #[test]
-fn watch_with_past_start_revision_receives_history_first() {
+fn watch_with_past_start_revision_receives_past_events_first() {
     let (fixture, mut stream) = watching([]);
     fixture.put("a", "1");
     fixture.put("b", "2");

@@ -341,7 +341,7 @@ fn run_clients(seed: u64, slow: bool, steps: usize) {
     let rng = &mut StdRng::seed_from_u64(seed);
     let fixture = Fixture::with_options(Options {
         ring_bytes: *[1, 2000, 20_000, 1 << 20].choose(rng).unwrap(),
-        history_readers: 2,
+        past_readers: 2,
         large_batch_streams: 1,
         commit_events: *[1, 2, usize::MAX].choose(rng).unwrap(),
     });
@@ -410,7 +410,7 @@ fn watches_match_the_model() {
 }
 
 #[test]
-fn watches_match_the_model_with_slow_history() {
+fn watches_match_the_model_with_slow_past_reads() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let _entered = runtime.enter();
     for seed in seeds(30) {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use prost::Message;
 
 use crate::event_source::{
-    Change, Commit, CommitPart, CommitPin, EventSource, History, HistoryError,
+    Change, Commit, CommitPart, CommitPin, EventSource, PastCommits, PastReadError,
 };
 
 #[derive(Debug, Clone)]
@@ -73,9 +73,9 @@ impl Logged {
 }
 
 impl TestStore {
-    fn check_disk(&self) -> Result<(), HistoryError> {
+    fn check_disk(&self) -> Result<(), PastReadError> {
         if self.broken.load(Ordering::Relaxed) {
-            return Err(HistoryError::Failed("the disk has failed".into()));
+            return Err(PastReadError::Failed("the disk has failed".into()));
         }
         Ok(())
     }
@@ -166,14 +166,14 @@ impl EventSource for TestStore {
         self.state.lock().compact_revision.unwrap_or(-1)
     }
 
-    fn history(&self, from: i64, limits: &EventLimits) -> Result<History, HistoryError> {
+    fn past_commits(&self, from: i64, limits: &EventLimits) -> Result<PastCommits, PastReadError> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         self.check_disk()?;
         let state = self.state.lock();
         if let Some(revision) = state.compact_revision.filter(|revision| from < *revision) {
-            return Err(HistoryError::Compacted(revision));
+            return Err(PastReadError::Compacted(revision));
         }
-        let mut history = History {
+        let mut past = PastCommits {
             commits: Vec::new(),
             through: state.commits.len() as i64 + 1,
         };
@@ -182,9 +182,9 @@ impl EventSource for TestStore {
         for (commit, at) in state.commits.iter().skip(first).zip(first as i64 + 2..) {
             if commit.len() > limits.revision_events {
                 if at == from {
-                    return Err(HistoryError::LargeCommit);
+                    return Err(PastReadError::LargeCommit);
                 }
-                history.through = at - 1;
+                past.through = at - 1;
                 break;
             }
             let changes = commit.iter().map(|logged| {
@@ -193,21 +193,21 @@ impl EventSource for TestStore {
                 logged.change(limits.with_prev)
             });
             let changes = changes.collect();
-            history.commits.push(Arc::new(Commit::new(at, changes)));
+            past.commits.push(Arc::new(Commit::new(at, changes)));
             if bytes >= limits.bytes || events >= limits.events {
-                history.through = at;
+                past.through = at;
                 break;
             }
         }
-        Ok(history)
+        Ok(past)
     }
 
-    fn key_history(
+    fn past_commits_in_ranges(
         &self,
         _: &[crate::key_range::KeyRange],
         _: i64,
         _: &EventLimits,
-    ) -> Result<Option<History>, HistoryError> {
+    ) -> Result<Option<PastCommits>, PastReadError> {
         Ok(None)
     }
 
@@ -215,13 +215,13 @@ impl EventSource for TestStore {
         &self,
         from: Revision,
         limits: &EventLimits,
-    ) -> Result<CommitPart, HistoryError> {
+    ) -> Result<CommitPart, PastReadError> {
         self.check_disk()?;
         let state = self.state.lock();
         if let Some(revision) = state.compact_revision
             && from.main < revision
         {
-            return Err(HistoryError::Compacted(revision));
+            return Err(PastReadError::Compacted(revision));
         }
         let commit_changes = &state.commits[usize::try_from(from.main - 2).unwrap()];
         // Parts of two changes are enough to interrupt a commit anywhere.
@@ -245,7 +245,7 @@ impl EventSource for TestStore {
         Arc::new(())
     }
 
-    fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, HistoryError> {
+    fn kv_at(&self, revision: Revision) -> Result<Option<Arc<[u8]>>, PastReadError> {
         self.value_reads.fetch_add(1, Ordering::Relaxed);
         self.check_disk()?;
         let state = self.state.lock();

@@ -257,10 +257,10 @@ fn unmatched_commits_are_scanned_later() {
 }
 
 #[tokio::test]
-async fn unpolled_streams_do_not_block_history_reads_of_others() {
+async fn unpolled_streams_do_not_block_past_reads_of_others() {
     let fixture = Fixture::with_options(Options {
         ring_bytes: 1,
-        history_readers: 1,
+        past_readers: 1,
         ..Options::default()
     });
     fixture.store.slow.store(true, Ordering::Relaxed);

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::{Dispatcher, MATCH_BATCH_LIMITS, PendingRead};
 use crate::event_source::{
-    Change, Commit, CommitPart, EventSource, History, HistoryError, check_compaction,
+    Change, Commit, CommitPart, EventSource, PastCommits, PastReadError, check_compaction,
 };
 use crate::key_range::KeyRange;
 use crate::revision_queue::RevisionSpan;
@@ -105,7 +105,7 @@ impl Dispatcher {
         revision: i64,
         ranges: Vec<KeyRange>,
         limits: EventLimits,
-    ) -> PendingRead<History> {
+    ) -> PendingRead<PastCommits> {
         let shared = self.shared_commits.clone();
         let with_prev = limits.with_prev;
         self.read(move |source| {
@@ -124,7 +124,7 @@ impl Dispatcher {
                 }
             };
 
-            Ok(History {
+            Ok(PastCommits {
                 commits: vec![commit],
                 through: revision,
             })
@@ -138,7 +138,7 @@ fn read_changes(
     revision: i64,
     ranges: &[KeyRange],
     limits: &EventLimits,
-) -> Result<Vec<Change>, HistoryError> {
+) -> Result<Vec<Change>, PastReadError> {
     let mut group = WatcherGroup::<()>::default();
     for range in ranges {
         group.insert(range.clone(), ());

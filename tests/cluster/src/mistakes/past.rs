@@ -8,7 +8,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use super::step::Node;
-use super::verdict::{Verdict, Violation, require};
+use super::verdict::{CheckResult, Violation, require};
 use super::writes::{WriteId, Writes};
 
 /// Unix time in milliseconds. It is the real time, unless its name says that a clock has shown it.
@@ -158,7 +158,7 @@ impl Past {
         shown: Time,
         found: &Writes,
         ending: Ending,
-    ) -> Verdict {
+    ) -> CheckResult {
         let exact = self.find_moments(node, shown, 0);
         let near = self.find_moments(node, shown, PRECISION_MS);
         let moments = if exact.is_empty() { &near } else { &exact };

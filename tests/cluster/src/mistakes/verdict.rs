@@ -84,7 +84,7 @@ pub(crate) enum Violation {
     NoReason(Node),
 }
 
-pub(crate) type Verdict = Result<(), Violation>;
+pub(crate) type CheckResult = Result<(), Violation>;
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -94,7 +94,7 @@ impl fmt::Display for Violation {
 
 impl std::error::Error for Violation {}
 
-pub(crate) fn require(condition: bool, violation: Violation) -> Verdict {
+pub(crate) fn require(condition: bool, violation: Violation) -> CheckResult {
     if condition { Ok(()) } else { Err(violation) }
 }
 

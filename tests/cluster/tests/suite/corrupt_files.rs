@@ -15,7 +15,7 @@ use metastore_harness::{Engine, Exit};
 
 use crate::cluster::files;
 use damage::Damage::{self, *};
-use sample::{History, Sample, read_keys};
+use sample::{LastRun, Sample, read_keys};
 
 const WAIT: Duration = Duration::from_secs(60);
 
@@ -165,7 +165,7 @@ async fn damage_of_rocksdb_and_small_files_is_noticed_and_salvaged() -> Result<(
         ("METASTORE", Flipped, Start::Stops, Saved::Complete),
     ];
     check_cases(
-        Sample::create(Engine::RocksDb, History::Stopped).await?,
+        Sample::create(Engine::RocksDb, LastRun::Stopped).await?,
         &cases,
     )
     .await
@@ -180,7 +180,7 @@ async fn damage_of_the_log_and_the_dump_is_noticed_and_salvaged() -> Result<()> 
         (".dump", Flipped, Start::Stops, Saved::AllButNamedKeys),
     ];
     check_cases(
-        Sample::create(Engine::Memory, History::Killed).await?,
+        Sample::create(Engine::Memory, LastRun::Killed).await?,
         &cases,
     )
     .await
@@ -191,11 +191,11 @@ async fn damage_of_the_log_and_the_dump_is_noticed_and_salvaged() -> Result<()> 
 async fn soak_damages_every_file_in_every_way() -> Result<()> {
     let (mut outcomes, mut failures) = (BTreeMap::<_, usize>::new(), Vec::new());
     for engine in [Engine::RocksDb, Engine::Memory] {
-        for history in [History::Stopped, History::Killed, History::NeverPurged] {
-            let mut sample = Sample::create(engine, history).await?;
+        for last_run in [LastRun::Stopped, LastRun::Killed, LastRun::NeverPurged] {
+            let mut sample = Sample::create(engine, last_run).await?;
             for file in sample.paths()? {
                 for damage in Damage::ALL {
-                    let case = format!("{engine:?} {history:?} {file} {damage:?}");
+                    let case = format!("{engine:?} {last_run:?} {file} {damage:?}");
                     match check(&mut sample, &file, damage).await {
                         Ok(None) => {}
                         Ok(Some(outcome)) => {

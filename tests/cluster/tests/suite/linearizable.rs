@@ -8,7 +8,7 @@ use metastore_cluster_tests::faults::{Victim, kill};
 use metastore_cluster_tests::verify::urls;
 use metastore_cluster_tests::{seeded_random, soak};
 use metastore_harness::{Cluster, Engine, Spec, Target};
-use metastore_history::{Registers, Shape, check};
+use metastore_linearizability::{Registers, Shape, check};
 
 const SHAPE: Shape = Shape {
     clients: 6,
@@ -29,7 +29,7 @@ async fn wait_for_responses(registers: &Registers, count: u64) -> Result<()> {
     .await
 }
 
-async fn histories_are_linearizable(
+async fn responses_are_linearizable(
     engine: Engine,
     is_done: impl Fn(usize) -> bool,
 ) -> Result<usize> {
@@ -37,7 +37,7 @@ async fn histories_are_linearizable(
     let endpoints = urls(&cluster);
     let (mut kills, mut operations) = (0, 0);
     let mut random = seeded_random();
-    // Each kill has its own history, so that the search remains short.
+    // Each kill has its own recording, so that the search remains short.
     loop {
         let members = endpoints
             .iter()
@@ -70,7 +70,7 @@ async fn histories_are_linearizable(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn responses_are_linearizable_while_members_are_killed() -> Result<()> {
-    histories_are_linearizable(Engine::RocksDb, |kills| kills == 4).await?;
+    responses_are_linearizable(Engine::RocksDb, |kills| kills == 4).await?;
     Ok(())
 }
 
@@ -79,7 +79,7 @@ async fn responses_are_linearizable_while_members_are_killed() -> Result<()> {
 async fn soak_answers_are_linearizable_while_members_are_killed() -> Result<()> {
     for engine in [Engine::RocksDb, Engine::Memory] {
         let end = Instant::now() + soak::duration() / 2;
-        let operations = histories_are_linearizable(engine, |_| Instant::now() > end).await?;
+        let operations = responses_are_linearizable(engine, |_| Instant::now() > end).await?;
         soak::report(&format!("{engine:?}: {operations} operations"));
     }
     Ok(())

@@ -11,7 +11,7 @@ use metastore_cluster_tests::verify::urls;
 use metastore_cluster_tests::{STABLE_LEADER, soak};
 use metastore_harness::requests::{RangeExt, get, physical_compaction, put};
 use metastore_harness::{Cluster, Engine, Metrics, Spec, Target};
-use metastore_history::Writes;
+use metastore_linearizability::Writes;
 use metastore_proto::etcdserverpb::DefragmentRequest;
 use tokio::task::JoinSet;
 

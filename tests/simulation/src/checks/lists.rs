@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use metastore_proto::mvccpb::KeyValue;
 
-use super::store_history::{StoreHistory, contains};
+use super::recorded_changes::{RecordedChanges, contains};
 
 /// The pages of a list, which a client has read one after another at the revision of the first page.
 #[derive(Clone, Debug, Default)]
@@ -14,13 +14,13 @@ pub(crate) struct List {
     pub(crate) kvs: Vec<KeyValue>,
 }
 
-/// Fails if the list differs from the data, unless its revision is older than the history.
-pub(crate) fn check(list: &List, history: &StoreHistory) -> Result<()> {
-    if list.revision < history.first_revision() {
+/// Fails if the list differs from the data, unless its revision is older than the recording.
+pub(crate) fn check(list: &List, recorded: &RecordedChanges) -> Result<()> {
+    if list.revision < recorded.first_revision() {
         return Ok(());
     }
     let range = (list.key.as_bytes(), list.range_end.as_bytes());
-    let data = history.data_at(list.revision).into_values();
+    let data = recorded.data_at(list.revision).into_values();
     let expected: Vec<_> = data.filter(|kv| contains(range, &kv.key)).collect();
     ensure!(
         list.kvs == expected,
@@ -33,7 +33,7 @@ pub(crate) fn check(list: &List, history: &StoreHistory) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::store_history::tests::event;
+    use super::super::recorded_changes::tests::event;
     use super::*;
 
     #[test]
@@ -44,15 +44,15 @@ mod tests {
             event(4, "a/1", None),
         ];
         let kvs: Vec<_> = events[0].kv.iter().cloned().collect();
-        let history = StoreHistory::new(1, Vec::new(), events);
+        let recorded = RecordedChanges::new(1, Vec::new(), events);
         let list = |revision| List {
             key: "a/".to_owned(),
             range_end: "a0".to_owned(),
             revision,
             kvs: kvs.clone(),
         };
-        assert!(check(&list(3), &history).is_ok());
-        assert!(check(&list(4), &history).is_err());
-        assert!(check(&list(0), &history).is_ok(), "unknown");
+        assert!(check(&list(3), &recorded).is_ok());
+        assert!(check(&list(4), &recorded).is_err());
+        assert!(check(&list(0), &recorded).is_ok(), "unknown");
     }
 }

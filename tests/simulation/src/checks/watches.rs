@@ -7,7 +7,7 @@ use metastore_proto::etcdserverpb::watch_create_request::FilterType;
 use metastore_proto::mvccpb::Event;
 use metastore_proto::mvccpb::event::EventType;
 
-use super::store_history::{StoreHistory, contains, key, revision};
+use super::recorded_changes::{RecordedChanges, contains, key, revision};
 
 /// What a client has received from a watch, which it resumed after each lost connection.
 #[derive(Clone, Debug, Default)]
@@ -51,8 +51,8 @@ impl Watch {
     }
 }
 
-/// Fails if a guarantee was violated. Revisions before the history are not compared with it.
-pub(crate) fn check(watch: &Watch, history: &StoreHistory) -> Result<()> {
+/// Fails if a guarantee was violated. Revisions before the recording are not compared with it.
+pub(crate) fn check(watch: &Watch, recorded: &RecordedChanges) -> Result<()> {
     check_order(watch)?;
     ensure!(
         !watch.has_events_after_cancel,
@@ -64,15 +64,15 @@ pub(crate) fn check(watch: &Watch, history: &StoreHistory) -> Result<()> {
         watch.next,
         watch.compacted
     );
-    let from = watch.first.max(history.first_revision() + 1);
+    let from = watch.first.max(recorded.first_revision() + 1);
     let received = watch.responses.iter().flat_map(|received| &received.events);
     let mut received = received.filter(|event| revision(event) >= from);
-    let expected = history.events(from, watch.next - 1);
+    let expected = recorded.events(from, watch.next - 1);
     for expected in expected.filter(|event| watch.is_requested(event)) {
         let found = received.next();
         let found = found.with_context(|| format!("an event is missing: {expected:?}"))?;
         let mut expected = expected.clone();
-        let is_compacted = history.is_compacted(revision(&expected));
+        let is_compacted = recorded.is_compacted(revision(&expected));
         if !watch.request.prev_kv || (is_compacted && found.prev_kv.is_none()) {
             expected.prev_kv = None;
         }
@@ -119,7 +119,7 @@ fn check_order(watch: &Watch) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::store_history::tests::event;
+    use super::super::recorded_changes::tests::event;
     use super::*;
 
     fn events() -> Vec<Event> {
@@ -149,8 +149,8 @@ mod tests {
                 events: events.to_vec(),
             });
         }
-        let history = StoreHistory::new(1, Vec::new(), events());
-        let error = check(&watch, &history).err();
+        let recorded = RecordedChanges::new(1, Vec::new(), events());
+        let error = check(&watch, &recorded).err();
         error.map(|error| error.to_string())
     }
 
@@ -160,8 +160,8 @@ mod tests {
             has_events_after_cancel: true,
             ..Watch::default()
         };
-        let history = StoreHistory::new(1, Vec::new(), events());
-        let error = check(&watch, &history).expect_err("a violation");
+        let recorded = RecordedChanges::new(1, Vec::new(), events());
+        let error = check(&watch, &recorded).expect_err("a violation");
         assert_eq!(error.to_string(), "received events of a cancelled watch");
     }
 
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn only_watches_of_compacted_revisions_can_end() {
-        let history = StoreHistory::new(1, Vec::new(), events());
+        let recorded = RecordedChanges::new(1, Vec::new(), events());
         let can_end = |next| {
             let watch = Watch {
                 first: next,
@@ -206,7 +206,7 @@ mod tests {
                 compacted: 4,
                 ..Watch::default()
             };
-            check(&watch, &history).is_ok()
+            check(&watch, &recorded).is_ok()
         };
         assert!(can_end(3));
         assert!(!can_end(4));
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn previous_values_of_compacted_events_can_be_missing() {
-        let mut history = StoreHistory::new(1, Vec::new(), events());
+        let mut recorded = RecordedChanges::new(1, Vec::new(), events());
         let mut watch = Watch {
             request: WatchCreateRequest {
                 key: "a/1".into(),
@@ -228,9 +228,9 @@ mod tests {
             revision: 3,
             events: vec![event(3, "a/1", Some("y"))],
         });
-        assert!(check(&watch, &history).is_err());
-        history.compacted = 3;
-        assert!(check(&watch, &history).is_ok());
+        assert!(check(&watch, &recorded).is_err());
+        recorded.compacted = 3;
+        assert!(check(&watch, &recorded).is_ok());
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use super::store_history::{StoreHistory, key};
+use super::recorded_changes::{RecordedChanges, key};
 
 /// A write that a member has acknowledged.
 #[derive(Clone, Debug)]
@@ -12,12 +12,12 @@ pub(crate) struct Write {
     pub(crate) revision: i64,
 }
 
-/// Fails if the history has no such change, unless its revision is older than the history.
-pub(crate) fn check(write: &Write, history: &StoreHistory) -> Result<()> {
+/// Fails if the recording has no such change, unless the revision is older than the recording.
+pub(crate) fn check(write: &Write, recorded: &RecordedChanges) -> Result<()> {
     let revision = write.revision;
-    let mut changes = history.events(revision, revision);
+    let mut changes = recorded.events(revision, revision);
     ensure!(
-        revision <= history.first_revision()
+        revision <= recorded.first_revision()
             || changes.any(|event| key(event) == write.key.as_bytes()),
         "received a response to a write that is not in the history: {write:?}"
     );
@@ -33,8 +33,8 @@ pub(crate) struct Rejection {
 }
 
 /// Fails if the put was executed nevertheless.
-pub(crate) fn check_rejected(rejection: &Rejection, history: &StoreHistory) -> Result<()> {
-    let mut kvs = history.events(0, i64::MAX).flat_map(|event| &event.kv);
+pub(crate) fn check_rejected(rejection: &Rejection, recorded: &RecordedChanges) -> Result<()> {
+    let mut kvs = recorded.events(0, i64::MAX).flat_map(|event| &event.kv);
     ensure!(
         !kvs.any(|kv| kv.key == rejection.key && kv.value.starts_with(rejection.id.as_bytes())),
         "received a rejection of a write that is in the history: {rejection:?}"
@@ -44,16 +44,16 @@ pub(crate) fn check_rejected(rejection: &Rejection, history: &StoreHistory) -> R
 
 #[cfg(test)]
 mod tests {
-    use super::super::store_history::tests::event;
+    use super::super::recorded_changes::tests::event;
     use super::*;
 
     #[test]
     fn a_write_is_in_the_history_at_its_revision() {
         let events = vec![event(3, "a", Some("x")), event(4, "b", None)];
-        let history = StoreHistory::new(2, Vec::new(), events);
+        let recorded = RecordedChanges::new(2, Vec::new(), events);
         let is_valid = |key: &str, revision| {
             let key = key.to_owned();
-            check(&Write { key, revision }, &history).is_ok()
+            check(&Write { key, revision }, &recorded).is_ok()
         };
         assert!(is_valid("a", 3) && is_valid("b", 4));
         assert!(!is_valid("a", 4) && !is_valid("a", 5));
@@ -62,10 +62,10 @@ mod tests {
 
     #[test]
     fn a_rejected_write_is_not_in_the_history() {
-        let history = StoreHistory::new(2, Vec::new(), vec![event(3, "a", Some("17.."))]);
+        let recorded = RecordedChanges::new(2, Vec::new(), vec![event(3, "a", Some("17.."))]);
         let is_valid = |id: &str| {
             let (key, id) = ("a".to_owned(), id.to_owned());
-            check_rejected(&Rejection { key, id }, &history).is_ok()
+            check_rejected(&Rejection { key, id }, &recorded).is_ok()
         };
         assert!(is_valid("18") && !is_valid("17"));
     }

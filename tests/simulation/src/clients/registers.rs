@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use metastore_history::{Registers, Shape};
+use metastore_linearizability::{Registers, Shape};
 use metastore_proto::etcdserverpb::kv_client::KvClient;
 
 use super::Context;
@@ -21,7 +21,7 @@ pub(super) async fn run(context: Context, reads_stale_data: bool) -> Result<()> 
     let members: Vec<_> = endpoints.channels().map(KvClient::new).collect();
     let registers = Registers::start("register/", &members, shape);
     context.wait_stopped().await;
-    let history = registers.finish().await?;
-    context.records.lock().registers = history;
+    let recording = registers.finish().await?;
+    context.records.lock().registers = recording;
     Ok(())
 }

@@ -62,7 +62,7 @@ impl KvService {
         if self.node.view().is_auth_enabled() {
             let caller = match self.authorizer.caller(credentials).await {
                 Ok(caller) => caller,
-                Err(error) => return Err(self.proposer.reject(request.clone(), error).await),
+                Err(error) => return Err(self.submitter.reject(request.clone(), error).await),
             };
             let command = Command {
                 caller,

@@ -37,7 +37,7 @@ impl KvService {
         if let Err(error) = check::txn(&txn, self.node.limits().max_txn_ops) {
             // `reject` proposes nothing. It returns `error`, unless the store is too full for the
             // transaction: as in etcd, that error comes first.
-            return Err(self.proposer.reject(Request::Txn(txn), error).await);
+            return Err(self.submitter.reject(Request::Txn(txn), error).await);
         }
 
         if is_read_only(&txn) {
@@ -57,7 +57,7 @@ impl KvService {
         };
 
         let applied = self
-            .proposer
+            .submitter
             .propose_reserved(credentials, request, size, reservation.as_mut())
             .await;
         match applied {

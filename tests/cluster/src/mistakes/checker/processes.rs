@@ -4,7 +4,7 @@ use metastore_harness::Exit;
 
 use super::{Birth, Checker, Fence, Mark, Run};
 use crate::mistakes::step::{Binary, Node};
-use crate::mistakes::verdict::{Verdict, Violation, require};
+use crate::mistakes::verdict::{CheckResult, Violation, require};
 use crate::mistakes::writes::Writes;
 
 /// Returns whether a member or a command has ended in an orderly way, and has said why.
@@ -90,7 +90,7 @@ impl Checker {
     }
 
     /// Judges a member that has exited by itself, before [`Self::check_end`].
-    pub(crate) fn check_refusal(&mut self, node: Node, has_reason: bool) -> Verdict {
+    pub(crate) fn check_refusal(&mut self, node: Node, has_reason: bool) -> CheckResult {
         let is_tested = self.binary(node) == Some(Binary::Tested);
         require(has_reason || !is_tested, Violation::NoReason(node))?;
         require(!self.must_run(node), Violation::FalseAlarm(node))?;
@@ -102,7 +102,7 @@ impl Checker {
     }
 
     /// Judges what a process has left. `find` returns the writes whose values are in the directory of a node.
-    pub(crate) fn check_end(&mut self, node: Node, find: impl Fn(Node) -> Writes) -> Verdict {
+    pub(crate) fn check_end(&mut self, node: Node, find: impl Fn(Node) -> Writes) -> CheckResult {
         let Some(run) = self.running.remove(&node) else {
             return Ok(());
         };

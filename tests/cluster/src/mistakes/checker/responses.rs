@@ -2,12 +2,12 @@
 
 use super::{Acknowledged, Birth, Checker, Fence, Mark};
 use crate::mistakes::step::{Binary, Node};
-use crate::mistakes::verdict::{Exception, Excuse, Verdict, Violation, require};
+use crate::mistakes::verdict::{CheckResult, Exception, Excuse, Violation, require};
 use crate::mistakes::writes::{View, WriteId, Writes};
 
 impl Checker {
     /// Judges an acknowledgement of a member that has just answered a read.
-    pub(crate) fn check_write(&mut self, node: Node, write: WriteId, revision: i64) -> Verdict {
+    pub(crate) fn check_write(&mut self, node: Node, write: WriteId, revision: i64) -> CheckResult {
         let is_from_etcd = self.runs_etcd(node) || self.is_forwarding(node);
         self.acknowledged.insert(
             write,
@@ -59,7 +59,7 @@ impl Checker {
     }
 
     /// Judges a snapshot of a member, in which the values of `found` are.
-    pub(crate) fn check_snapshot(&self, node: Node, found: &Writes) -> Verdict {
+    pub(crate) fn check_snapshot(&self, node: Node, found: &Writes) -> CheckResult {
         let missing = &self.held_by(node) - found;
         require(
             missing.is_empty() || self.is_tainted,
@@ -68,7 +68,7 @@ impl Checker {
     }
 
     /// Judges a state from the backups of a member: with each write it has the one before.
-    pub(crate) fn check_backup(&self, node: Node, found: &Writes) -> Verdict {
+    pub(crate) fn check_backup(&self, node: Node, found: &Writes) -> CheckResult {
         let known = found
             .iter()
             .filter_map(|write| self.acknowledged.get(write));
@@ -122,7 +122,7 @@ impl Checker {
     }
 
     /// Whatever is lost, a write that exists has the same past in every response.
-    fn check_history(&mut self, node: Node, view: &View) -> Verdict {
+    fn check_history(&mut self, node: Node, view: &View) -> CheckResult {
         let mut predecessor = None;
         for &(revision, id) in &view.history {
             if let Some(write) = self.acknowledged.get_mut(&id) {

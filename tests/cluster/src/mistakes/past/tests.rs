@@ -1,7 +1,7 @@
 use super::*;
 
-const WRONG: Verdict = Err(Violation::WrongTime(0));
-const UNOBSERVED: Verdict = Err(Violation::UnobservedTime(0));
+const WRONG: CheckResult = Err(Violation::WrongTime(0));
+const UNOBSERVED: CheckResult = Err(Violation::UnobservedTime(0));
 
 /// Returns the past of a member that starts at second 0, and gets write `n` at second `10 * n`.
 fn with_writes(count: usize) -> Past {
@@ -16,7 +16,7 @@ fn with_writes(count: usize) -> Past {
 }
 
 /// Judges a restore with the first `count` writes.
-fn restore(past: &Past, second: Time, count: usize) -> Verdict {
+fn restore(past: &Past, second: Time, count: usize) -> CheckResult {
     past.check_restore(0, second * 1000, &(0..count).collect(), Ending::Stop)
 }
 

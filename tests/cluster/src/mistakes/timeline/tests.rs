@@ -1,5 +1,5 @@
 use super::*;
-use crate::mistakes::verdict::{Verdict, Violation};
+use crate::mistakes::verdict::{CheckResult, Violation};
 
 fn created(revision: i64, key: &'static str, value: &'static str) -> KeyValue {
     KeyValue {
@@ -42,7 +42,7 @@ fn accident(later: Vec<KeyValue>) -> History {
     }
 }
 
-fn check_undelete(effect: Effect, changes: Vec<KeyValue>) -> Verdict {
+fn check_undelete(effect: Effect, changes: Vec<KeyValue>) -> CheckResult {
     let live = accident(changes);
     let lines = [("/app/a", "created"), ("/app/lock", "hadLease")];
     let undelete = Undelete {

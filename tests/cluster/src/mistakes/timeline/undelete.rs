@@ -7,7 +7,7 @@ use metastore_proto::mvccpb::KeyValue;
 
 use super::{History, Keys, has_prefix};
 use crate::mistakes::step::Node;
-use crate::mistakes::verdict::{Verdict, Violation, require};
+use crate::mistakes::verdict::{CheckResult, Violation, require};
 
 /// What the flags and the exit of the command promise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(crate) struct Undelete<'u> {
 
 impl Undelete<'_> {
     /// Judges it on the assumption that it has read this past state.
-    pub(crate) fn check(&self, past: &Keys) -> Verdict {
+    pub(crate) fn check(&self, past: &Keys) -> CheckResult {
         let node = self.node;
         let before = self.live.keys_at(self.began).unwrap_or_default();
         let is_kubernetes = [past, &before]

@@ -19,7 +19,7 @@ use super::damage::replace_directory;
 use crate::cluster::files;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum History {
+pub(super) enum LastRun {
     /// The oldest keys are only in the state.
     Stopped,
     /// In addition, the newest keys are only in the log.
@@ -41,7 +41,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    pub(super) async fn create(engine: Engine, history: History) -> Result<Self> {
+    pub(super) async fn create(engine: Engine, last_run: LastRun) -> Result<Self> {
         let cluster = Cluster::prepare(&Spec::new(Target::MetaStore(engine), 1))?;
         let mut this = Self {
             member: cluster.members()[0].data_dir().join("member"),
@@ -56,12 +56,12 @@ impl Sample {
         for run in 0..4 {
             this.cluster.member(0).start().await?;
             this.write(run).await?;
-            if run == 3 && history != History::Stopped {
+            if run == 3 && last_run != LastRun::Stopped {
                 this.cluster.member(0).kill()?;
             } else {
                 this.cluster.member(0).stop().await?;
             }
-            if run == 0 && history != History::NeverPurged {
+            if run == 0 && last_run != LastRun::NeverPurged {
                 ensure!(this.save(&[])?.0, "no snapshot");
                 fs::remove_dir_all(&this.member)?;
                 restore(this.cluster.member(0), engine, &this.snapshot, &[])?;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use metastore_cluster_tests::verify::verify_writes;
 use metastore_harness::released_binary;
-use metastore_history::Writes;
+use metastore_linearizability::Writes;
 
 use super::*;
 use crate::corrupt_files::damage::{Damage, used_bytes};

@@ -13,7 +13,7 @@ use metastore_cluster_tests::verify::{same_hashes, urls};
 use metastore_cluster_tests::{seeded_random, soak};
 use metastore_harness::requests::{IntoOp, put, txn};
 use metastore_harness::{Cluster, Exit, Spec, Target};
-use metastore_history::{Writes, value_of};
+use metastore_linearizability::{Writes, value_of};
 use metastore_proto::etcdserverpb::{HashKvRequest, HashKvResponse};
 use rand::RngExt;
 use rand::rngs::StdRng;

@@ -14,7 +14,7 @@ use metastore_cluster_tests::seeded_random;
 use metastore_cluster_tests::verify::verify_writes;
 use metastore_harness::Clients;
 use metastore_harness::requests::{PutExt, WatchExt, get, put, watch_prefix};
-use metastore_history::{Client, Registers, Shape, Writers, Writes, check};
+use metastore_linearizability::{Client, Registers, Shape, Writers, Writes, check};
 use metastore_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
 };

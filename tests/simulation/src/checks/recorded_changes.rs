@@ -7,7 +7,7 @@ use metastore_proto::mvccpb::event::EventType;
 use metastore_proto::mvccpb::{Event, KeyValue};
 
 /// The data at one revision, and all later changes.
-pub(crate) struct StoreHistory {
+pub(crate) struct RecordedChanges {
     /// The revision of `base`.
     first: i64,
     /// The revision up to which members had compacted the data at the end.
@@ -17,8 +17,9 @@ pub(crate) struct StoreHistory {
     events: Vec<Event>,
 }
 
-impl StoreHistory {
-    /// Creates a history from the key-values at revision `first`, and the later events without previous key-values.
+impl RecordedChanges {
+    /// Creates a recording from the key-values at revision `first`, and the later events without
+    /// previous key-values.
     pub(crate) fn new(first: i64, base: Vec<KeyValue>, mut events: Vec<Event>) -> Self {
         let base = base.into_iter().map(|kv| (kv.key.clone(), kv));
         let base: BTreeMap<_, _> = base.collect();
@@ -117,15 +118,15 @@ pub(crate) mod tests {
             event(3, "b", Some("3")),
             event(4, "a", None),
         ];
-        let history = StoreHistory::new(1, Vec::new(), events);
+        let recorded = RecordedChanges::new(1, Vec::new(), events);
         let values = |at| {
-            let data = history.data_at(at).into_values();
+            let data = recorded.data_at(at).into_values();
             data.map(|kv| kv.value).collect::<Vec<_>>()
         };
         assert!(values(1).is_empty());
         assert_eq!(values(3), ["2", "3"]);
         assert_eq!(values(4), ["3"]);
-        let previous = history.events(3, 4).map(|event| {
+        let previous = recorded.events(3, 4).map(|event| {
             let previous = event.prev_kv.as_ref();
             previous.map(|kv| kv.mod_revision)
         });

@@ -11,5 +11,5 @@ mod search;
 mod writers;
 
 pub use registers::{Registers, Shape};
-pub use search::{Action, History, Operation, Value, check};
+pub use search::{Action, Operation, Recording, Value, check};
 pub use writers::{Acknowledged, Acknowledgements, Client, Writers, Writes, value_of};

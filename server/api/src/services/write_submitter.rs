@@ -1,7 +1,8 @@
 //! Turns the write requests of clients into commands of the raft log.
 //!
-//! The handlers of the services pass each validated write to the [`Proposer`]. It identifies the
-//! caller, checks the size, waits until the quotas admit the write, and has the node propose it.
+//! The handlers of the services pass each validated write to the [`WriteSubmitter`]. It identifies
+//! the caller, checks the size, waits until the quotas admit the write, and has the node propose
+//! it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -24,14 +25,14 @@ use crate::trace::Tracing;
 /// Proposes commands in the name of the caller. The state machine checks the permissions when it
 /// applies them.
 #[derive(Clone)]
-pub(super) struct Proposer {
+pub(super) struct WriteSubmitter {
     node: Node,
     authorizer: Authorizer,
     metrics: Arc<Metrics>,
     tracing: Tracing,
 }
 
-impl Proposer {
+impl WriteSubmitter {
     pub(super) fn new(
         node: &Node,
         authorizer: &Authorizer,

@@ -7,31 +7,31 @@ use metastore_proto::mvccpb::event::EventType;
 use metastore_proto::mvccpb::{Event, KeyValue};
 use prost::Message as _;
 
-use super::store_history::StoreHistory;
+use super::recorded_changes::RecordedChanges;
 
 /// The first key, and the end of a range without an end.
 const ALL: &[u8] = b"\0";
 
 /// The changes so far.
 #[derive(Default)]
-pub(crate) struct HistoryRecorder {
-    /// The revision of the data with which the history begins.
+pub(crate) struct ChangeRecorder {
+    /// The revision of the data with which the recording begins.
     first: i64,
     base: Vec<KeyValue>,
     /// In the order of their revisions.
     events: Vec<Event>,
-    /// The revision of the next event; 0 before the history begins.
+    /// The revision of the next event; 0 before the recording begins.
     next: i64,
 }
 
-impl HistoryRecorder {
-    /// Adds the changes that a member has applied since the last call. If some of them are compacted, the history begins
-    /// again.
+impl ChangeRecorder {
+    /// Adds the changes that a member has applied since the last call. If some of them are
+    /// compacted, the recording begins again.
     pub(crate) fn read(&mut self, store: &Store) -> Result<()> {
         if self.next > store.revision() {
             return Ok(());
         }
-        // Without a compaction, the history begins with the empty store.
+        // Without a compaction, the recording begins with the empty store.
         let compacted = store.compact_revision().max(1);
         if self.next <= compacted {
             let all = Query {
@@ -69,11 +69,11 @@ impl HistoryRecorder {
         }
     }
 
-    /// Adds the last changes, and returns the history.
-    pub(crate) fn finish(mut self, store: &Store) -> Result<StoreHistory> {
+    /// Adds the last changes, and returns the recording.
+    pub(crate) fn finish(mut self, store: &Store) -> Result<RecordedChanges> {
         self.read(store)?;
-        let mut history = StoreHistory::new(self.first, self.base, self.events);
-        history.compacted = store.compact_revision();
-        Ok(history)
+        let mut recorded = RecordedChanges::new(self.first, self.base, self.events);
+        recorded.compacted = store.compact_revision();
+        Ok(recorded)
     }
 }

@@ -56,16 +56,16 @@ impl Action {
 }
 
 /// All operations by key.
-pub type History = BTreeMap<String, Vec<Operation>>;
+pub type Recording = BTreeMap<String, Vec<Operation>>;
 
 /// The search stops after this number of visited states.
 const VISITED_MAX: usize = 300_000;
 
 /// Fails if the responses are not linearizable for each key, which does not exist at first, or if the search would
 /// take too long for many keys. Returns the number of responses.
-pub fn check(history: &History) -> Result<usize> {
+pub fn check(recording: &Recording) -> Result<usize> {
     let mut undecided = 0;
-    for (key, operations) in history {
+    for (key, operations) in recording {
         match find_order(operations) {
             Some(true) => {}
             Some(false) => bail!("{key} is not linearizable: {operations:#?}"),
@@ -73,11 +73,11 @@ pub fn check(history: &History) -> Result<usize> {
         }
     }
     ensure!(
-        undecided * 4 <= history.len(),
+        undecided * 4 <= recording.len(),
         "{undecided} of {} keys are undecided",
-        history.len()
+        recording.len()
     );
-    let operations = history.values().flatten();
+    let operations = recording.values().flatten();
     Ok(operations
         .filter(|operation| operation.end.is_some())
         .count())
@@ -244,10 +244,10 @@ mod tests {
     fn keys_are_checked_separately() {
         let good = vec![operation(0, 1, Action::Write(1))];
         let bad = vec![operation(0, 1, Action::Read(Some(1)))];
-        let mut history = History::from([("a".to_owned(), good)]);
-        assert_eq!(check(&history).ok(), Some(1));
-        history.insert("b".to_owned(), bad);
-        let error = check(&history).err().map(|error| error.to_string());
+        let mut recording = Recording::from([("a".to_owned(), good)]);
+        assert_eq!(check(&recording).ok(), Some(1));
+        recording.insert("b".to_owned(), bad);
+        let error = check(&recording).err().map(|error| error.to_string());
         assert!(error.is_some_and(|message| message.starts_with("b is not linearizable")));
     }
 }

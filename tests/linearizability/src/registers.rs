@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use crate::search::{Action, History, Operation, Value};
+use crate::search::{Action, Operation, Recording, Value};
 
 /// Each operation without a response may double the search.
 const AFTER_FAILURE: Duration = Duration::from_millis(400);
@@ -41,7 +41,7 @@ pub struct Shape {
 /// The running clients.
 pub struct Registers {
     shared: Arc<Shared>,
-    running: JoinSet<History>,
+    running: JoinSet<Recording>,
 }
 
 /// State that all clients share: a clock, and values that are written only once.
@@ -83,7 +83,7 @@ impl Registers {
                 members: members.to_vec(),
                 random: StdRng::seed_from_u64(random.random()),
                 last_values: BTreeMap::new(),
-                history: History::new(),
+                recording: Recording::new(),
             };
             clients.spawn(client.run());
         }
@@ -99,21 +99,21 @@ impl Registers {
     }
 
     /// Stops the clients. Returns their requests and responses, sorted by the time of the request.
-    pub async fn finish(mut self) -> Result<History> {
+    pub async fn finish(mut self) -> Result<Recording> {
         self.shared.stop.store(true, Ordering::SeqCst);
-        let mut history = History::new();
-        while let Some(history_of_client) = self.running.join_next().await {
-            for (key, mut client_operations) in history_of_client.context("a client panicked")? {
-                history
+        let mut recording = Recording::new();
+        while let Some(recording_of_client) = self.running.join_next().await {
+            for (key, mut client_operations) in recording_of_client.context("a client panicked")? {
+                recording
                     .entry(key)
                     .or_default()
                     .append(&mut client_operations);
             }
         }
-        for operations in history.values_mut() {
+        for operations in recording.values_mut() {
             operations.sort_by_key(|operation| operation.begin);
         }
-        Ok(history)
+        Ok(recording)
     }
 }
 
@@ -129,11 +129,11 @@ struct Client {
     random: StdRng,
     /// The last value of each key in a response to this client.
     last_values: BTreeMap<String, Value>,
-    history: History,
+    recording: Recording,
 }
 
 impl Client {
-    async fn run(mut self) -> History {
+    async fn run(mut self) -> Recording {
         while !self.shared.stop.load(Ordering::SeqCst) {
             let pause = if self.execute_next().await {
                 self.random
@@ -143,7 +143,7 @@ impl Client {
             };
             sleep(pause).await;
         }
-        self.history
+        self.recording
     }
 
     /// Executes one operation. Returns whether there was a response.
@@ -165,7 +165,7 @@ impl Client {
             self.record_value(&key, action);
             self.shared.responses.fetch_add(1, Ordering::SeqCst);
         }
-        self.history
+        self.recording
             .entry(key)
             .or_default()
             .push(Operation { begin, end, action });
