@@ -44,7 +44,7 @@ fn store_figures(report: &Value) -> Result<Value> {
 }
 
 /// Writes compacted, rewritten, deleted and recreated keys, and more prefixes of two segments than there can be groups.
-async fn write_history(clients: &mut Clients) -> Result<()> {
+async fn write_old_revisions(clients: &mut Clients) -> Result<()> {
     let kv = &mut clients.kv;
     for round in 0..3 {
         for pod in 0..20 {
@@ -84,7 +84,7 @@ async fn a_snapshot_of_etcd_has_the_figures_of_a_member_with_the_same_writes() -
     let mut figures = Vec::new();
     for target in [Target::Etcd, Target::MetaStore(Engine::Memory)] {
         let cluster = Cluster::start(&Spec::new(target, 1)).await?;
-        write_history(&mut cluster.clients(0).await?).await?;
+        write_old_revisions(&mut cluster.clients(0).await?).await?;
         figures.push(store_figures(&top(&[&save_snapshot(&cluster).await?])?)?);
     }
     assert_eq!(figures[0], figures[1]);
@@ -95,7 +95,7 @@ async fn a_snapshot_of_etcd_has_the_figures_of_a_member_with_the_same_writes() -
 async fn members_and_their_snapshot_have_the_same_figures() -> Result<()> {
     let mut cluster = Cluster::start(&Spec::new(Target::MetaStore(Engine::Memory), 2)).await?;
     let mut clients = cluster.clients(0).await?;
-    write_history(&mut clients).await?;
+    write_old_revisions(&mut clients).await?;
     let mut watches = Vec::new();
     for member in 0..2 {
         let mut clients = cluster.clients(member).await?;

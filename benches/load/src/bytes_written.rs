@@ -28,7 +28,7 @@ pub(crate) fn measure(bench: &mut Bench<'_>) -> Result<Sample> {
         for (figure, compactions) in PHASES {
             let (written_before, mut payload) = (cluster.written_bytes()?, 0);
             for _ in 0..(compactions * bench.scale.0).ceil() as u64 {
-                // Like kube-apiserver, the client retains the history of one interval.
+                // Like kube-apiserver, the client retains the revisions of one interval.
                 let retained = objects.revision;
                 for _ in 0..UPDATES_PER_SECOND * COMPACTION_INTERVAL_SECONDS {
                     tick.tick().await;

@@ -47,7 +47,7 @@ const FLAG_TESTS: &[FlagTest] = &[
     ("value-cache-bytes", "server/src/serve/node_options.rs", "the_store_has_the_bounds_of_the_flags"),
     ("engine-memory-bytes", DISK, "the_write_buffers_follow_the_engine_memory_flag"),
     ("response-memory-bytes", "server/tests/flags/requests.rs", "the_response_budget_follows_its_flag"),
-    ("quota-recovery", QUOTAS, "a_store_that_history_fills_recovers_as_configured"),
+    ("quota-recovery", QUOTAS, "a_store_that_old_revisions_fill_recovers_as_configured"),
     ("group-depth", "server/src/serve/node_options.rs", "the_store_has_the_bounds_of_the_flags"),
     ("group-quota-percent", QUOTAS, "a_group_is_limited_to_its_share_only_if_that_is_enforced"),
     ("group-quota-enforce", QUOTAS, "a_group_is_limited_to_its_share_only_if_that_is_enforced"),

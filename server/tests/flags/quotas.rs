@@ -45,7 +45,7 @@ async fn a_group_is_limited_to_its_share_only_if_that_is_enforced() -> Result<()
 }
 
 #[tokio::test]
-async fn a_store_that_history_fills_recovers_as_configured() -> Result<()> {
+async fn a_store_that_old_revisions_fill_recovers_as_configured() -> Result<()> {
     expect_accepted(&["--quota-recovery=always"], 1, PUTS..PUTS + 1).await?;
     expect_accepted(&["--quota-recovery=never"], 1, 90..110).await
 }

@@ -23,12 +23,12 @@ const REVISIONS_PER_KEY: u64 = 25;
 const CONNECTIONS: usize = 100;
 
 const STALLED_WATCHERS: usize = 32;
-const HISTORY_REVISIONS: u64 = 20_000;
-const HISTORY_VALUE_BYTES: usize = 5_000;
+const PAST_REVISIONS: u64 = 20_000;
+const PAST_VALUE_BYTES: usize = 5_000;
 /// Time in which the member fills the buffers of the watchers that do not read.
 const STALL_TIME: Duration = Duration::from_secs(2);
 
-/// Each watch gets the history of its own key.
+/// Each watch gets the past events of its own key.
 pub(super) fn resume(bench: &mut Bench<'_>) -> Result<Sample> {
     let keys = bench.scale.of(RESUMED_WATCHES);
     for _ in 0..REVISIONS_PER_KEY {
@@ -42,10 +42,10 @@ pub(super) fn resume(bench: &mut Bench<'_>) -> Result<Sample> {
     Ok(sample)
 }
 
-/// All watchers ask for the whole history, and only one reads it.
+/// All watchers ask for all past events, and only one reads them.
 pub(super) fn beside_stalled(bench: &mut Bench<'_>) -> Result<Sample> {
-    let revisions = bench.scale.of(HISTORY_REVISIONS);
-    fill(bench, revisions, HISTORY_VALUE_BYTES, 1)?;
+    let revisions = bench.scale.of(PAST_REVISIONS);
+    fill(bench, revisions, PAST_VALUE_BYTES, 1)?;
     let url = bench.cluster.url();
     let read_all = || catch_up(&url, vec![watch_prefix("/registry/")], revisions);
     // The first watcher fills the caches, which the later ones find filled.

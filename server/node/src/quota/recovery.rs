@@ -297,8 +297,8 @@ mod tests {
     fn compacts_only_down_to_one_margin_below_the_quota() {
         assert_eq!(space(100, 900).excess(), Some(100));
         assert_eq!(space(100, 700).excess(), None);
-        assert_eq!(space(990, 24).excess(), None, "too little history");
-        assert_eq!(space(990, 60).excess(), Some(35), "some history stays");
+        assert_eq!(space(990, 24).excess(), None, "too few old revisions");
+        assert_eq!(space(990, 60).excess(), Some(35), "some old revisions stay");
     }
 
     #[test]

@@ -181,7 +181,7 @@ impl Findings {
         }
     }
 
-    /// Returns the next remedy, if one is possible. The state is repaired before the log, because
+    /// Returns the next remedy, if one is possible. The state comes before the log, because
     /// the log may have the only copy of a value while the state is damaged.
     fn next_remedy(&self) -> Option<Remedy> {
         let is_in_state = |finding: &&Finding| matches!(finding.place, Place::State(_));

@@ -173,7 +173,7 @@ fn a_resource_cannot_exceed_its_share() -> Result<()> {
 }
 
 #[test]
-fn a_store_that_history_fills_recovers() -> Result<()> {
+fn a_store_that_old_revisions_fill_recovers() -> Result<()> {
     let (setup, count) = setup(64);
     check(&setup, async |fixture| {
         let api = &fixture.api;
