@@ -19,6 +19,7 @@ use std::sync::Arc;
 use anyhow::{Context, bail, ensure};
 use metastore_engine::{Batch, Engine, Kind};
 use metastore_files::Space;
+use metastore_member_id::MemberId;
 use metastore_mvcc::Snapshot;
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::types::PeerNode;
@@ -65,7 +66,7 @@ pub fn build_data_dir<T>(
         let log = data_directory.log().to_owned();
         Ok(initial_log::create_initial_log(
             log,
-            first.unwrap_or_default(),
+            MemberId::new(first.unwrap_or_default()),
         )?)
     })
 }
@@ -173,7 +174,7 @@ fn initial_cluster_rows(identity: &Identity) -> anyhow::Result<Batch> {
             name: member.name.as_str().into(),
             peer_urls: member.peer_urls.as_slice().into(),
         };
-        (member.id, node)
+        (MemberId::new(member.id), node)
     });
     let members = initial_members.iter().map(|member| Member {
         id: member.id,

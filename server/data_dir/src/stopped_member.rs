@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use metastore_engine::{self as engine, Engine, Keyspace, Kind, Options, SalvagedRows, offline};
+use metastore_member_id::MemberId;
 use metastore_mvcc::salvage::{Completeness, copy_rows, remove_lost_values};
 use metastore_mvcc::{Snapshot, Store};
 use metastore_raft::{AtGap, StateDirectory, apply_log, has_lost_entries};
@@ -314,8 +315,13 @@ impl Saver<'_> {
         let at_gap = self.salvage.unwrap_or(AtGap::Stop);
         let has_position = incomplete.is_none_or(|known| known.has_applied);
         if has_position || at_gap == AtGap::Continue {
-            let replayed = apply_log(&self.log, &mut machine, self.member_id, at_gap)
-                .context("apply the log")?;
+            let replayed = apply_log(
+                &self.log,
+                &mut machine,
+                self.member_id.map(MemberId::new),
+                at_gap,
+            )
+            .context("apply the log")?;
             saved.unconfirmed_entries = replayed.unconfirmed_entries;
 
             if !has_position {

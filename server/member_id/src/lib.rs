@@ -40,6 +40,13 @@ impl MemberId {
     }
 }
 
+/// openraft's test suite for logs needs this conversion. Other code calls [`MemberId::new`].
+impl From<u64> for MemberId {
+    fn from(number: u64) -> Self {
+        Self(number)
+    }
+}
+
 impl fmt::Debug for MemberId {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.0, formatter)

@@ -33,6 +33,7 @@ impl Collect for Node {
         let status = self.status();
         let members = self.view().members();
         let indexes = self.reported_indexes(&status);
+        let local_id = status.member_id.get();
         let hex = |id: u64| format!("{id:x}");
         // The type `None` selects the alarms of all types.
         let alarms = self.view().alarms(AlarmType::None).into_iter();
@@ -40,10 +41,10 @@ impl Collect for Node {
         // As in etcd, a current member is reported with 1, and a removed one with 0.
         let current = members.iter().map(|member| (member.id, true));
         let known = current.chain(members.removed().map(|id| (id, false)));
-        let known = known.map(|(id, is_current)| ([status.member_id, id].map(hex), is_current));
+        let known = known.map(|(id, is_current)| ([local_id, id].map(hex), is_current));
 
         report! { scrape,
-            Gauge "etcd_server_id" ["server_id"] = [([hex(status.member_id)], true)], "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.";
+            Gauge "etcd_server_id" ["server_id"] = [([hex(local_id)], true)], "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.";
             Gauge "etcd_server_version" ["server_version"] = [([&self.versions().server], true)], "Which version is running. 1 for 'server_version' label with current version.";
             Gauge "etcd_cluster_version" ["cluster_version"] = self.short_cluster_version().map(|version| ([version], true)), "Which version is running. 1 for 'cluster_version' label with current cluster version";
             Gauge "etcd_server_has_leader" = status.has_leader(), "Whether or not a leader exists. 1 is existence, 0 is not.";

@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 
+use metastore_member_id::MemberId;
 use metastore_mvcc::HashKv;
 
 /// The ID and the hash of each reachable member, all for the same revision.
-pub(crate) type MemberHashes = [(u64, HashKv)];
+pub(crate) type MemberHashes = [(MemberId, HashKv)];
 
 /// The reason why a member counts as corrupt. For a follower, the value is that follower's hash.
 #[derive(Debug, Clone, Copy)]
@@ -29,11 +30,11 @@ pub(crate) enum Mismatch<'a> {
 /// leader's own hash, at whose revision it has then asked the others for `peer_hashes`. `after` is
 /// the leader's hash of its newest data after a read barrier.
 pub(crate) fn find_corrupt_member<'a>(
-    leader: u64,
+    leader: MemberId,
     before: &HashKv,
     after: &HashKv,
     peer_hashes: &'a MemberHashes,
-) -> Option<(u64, Mismatch<'a>)> {
+) -> Option<(MemberId, Mismatch<'a>)> {
     let same_moment = after.hash_revision == before.hash_revision
         && after.compact_revision == before.compact_revision;
     if same_moment && after.hash != before.hash {
@@ -63,16 +64,17 @@ pub(crate) enum CompactionHashCheck {
     Match,
     /// All available hashes are equal, but some are missing.
     Incomplete,
-    /// The hashes of these members differ from that of the majority. If there is no majority, the
-    /// list contains only 0, which stands for the whole cluster.
-    Corrupt(Vec<u64>),
+    /// The hashes of these members differ from that of the majority.
+    Corrupt(Vec<MemberId>),
+    /// The hashes differ, and no majority has the same one.
+    NoMajority,
 }
 
 /// Compares the leader's hash at a compaction with those of the other members (etcd:
 /// `checkPeerHashes`). `count` is the number of other members, including those that have returned
 /// no hash.
 pub(crate) fn check_compaction_hashes(
-    leader: u64,
+    leader: MemberId,
     local_hash: &HashKv,
     peer_hashes: &MemberHashes,
     count: usize,
@@ -100,7 +102,7 @@ pub(crate) fn check_compaction_hashes(
     let quorum = members / 2 + 1;
     let majority = by_hash.iter().find(|(_, members)| members.len() >= quorum);
     let Some(majority) = majority.map(|(hash, _)| *hash) else {
-        return CompactionHashCheck::Corrupt(vec![0]);
+        return CompactionHashCheck::NoMajority;
     };
     by_hash.remove(&majority);
     CompactionHashCheck::Corrupt(by_hash.into_values().flatten().collect())
@@ -108,7 +110,10 @@ pub(crate) fn check_compaction_hashes(
 
 /// Returns the members whose data differs from that of this member, which is starting (etcd:
 /// `InitialCheck`).
-pub(crate) fn mismatching_members(local_hash: &HashKv, peer_hashes: &MemberHashes) -> Vec<u64> {
+pub(crate) fn mismatching_members(
+    local_hash: &HashKv,
+    peer_hashes: &MemberHashes,
+) -> Vec<MemberId> {
     let differs = |peer_hash: &HashKv| {
         peer_hash.compact_revision == local_hash.compact_revision
             && peer_hash.hash != local_hash.hash
@@ -122,6 +127,11 @@ pub(crate) fn mismatching_members(local_hash: &HashKv, peer_hashes: &MemberHashe
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const M1: MemberId = MemberId::new(1);
+    const M2: MemberId = MemberId::new(2);
+    const M3: MemberId = MemberId::new(3);
+    const M4: MemberId = MemberId::new(4);
 
     fn hash(hash: u32, compact_revision: i64, current_revision: i64) -> HashKv {
         HashKv {
@@ -141,21 +151,30 @@ mod tests {
             ..after
         };
         let corrupt_member = |peer_hash| {
-            find_corrupt_member(1, &before, &after, &[(2, hash(1, 5, 10)), (3, peer_hash)])
-                .map(|(member, _)| member)
+            find_corrupt_member(
+                M1,
+                &before,
+                &after,
+                &[(M2, hash(1, 5, 10)), (M3, peer_hash)],
+            )
+            .map(|(member, _)| member)
         };
         assert_eq!(corrupt_member(hash(1, 5, 12)), None);
-        assert_eq!(corrupt_member(hash(9, 5, 10)), Some(3));
+        assert_eq!(corrupt_member(hash(9, 5, 10)), Some(M3));
         assert_eq!(corrupt_member(hash(9, 4, 10)), None, "compacted elsewhere");
         assert_eq!(
             corrupt_member(hash(1, 5, 13)),
-            Some(3),
+            Some(M3),
             "ahead of the leader"
         );
-        assert_eq!(corrupt_member(hash(1, 6, 10)), Some(3), "compacted further");
+        assert_eq!(
+            corrupt_member(hash(1, 6, 10)),
+            Some(M3),
+            "compacted further"
+        );
         let changed = hash(2, 5, 10);
-        let found = find_corrupt_member(1, &before, &changed, &[]);
-        assert!(matches!(found, Some((1, Mismatch::Leader))), "{found:?}");
+        let found = find_corrupt_member(M1, &before, &changed, &[]);
+        assert!(matches!(found, Some((M1, Mismatch::Leader))), "{found:?}");
     }
 
     #[test]
@@ -164,22 +183,22 @@ mod tests {
         let check = |hashes: &[u32]| {
             let peer_hashes = hashes.iter().enumerate();
             let peer_hashes: Vec<_> = peer_hashes
-                .map(|(index, &value)| (index as u64 + 2, hash(value, 5, 10)))
+                .map(|(index, &value)| (MemberId::new(index as u64 + 2), hash(value, 5, 10)))
                 .collect();
-            check_compaction_hashes(1, &local_hash, &peer_hashes, peer_hashes.len())
+            check_compaction_hashes(M1, &local_hash, &peer_hashes, peer_hashes.len())
         };
         assert_eq!(check(&[1, 1]), CompactionHashCheck::Match);
-        assert_eq!(check(&[1, 7]), CompactionHashCheck::Corrupt(vec![3]));
-        assert_eq!(check(&[7, 7]), CompactionHashCheck::Corrupt(vec![1]));
-        assert_eq!(check(&[7, 8]), CompactionHashCheck::Corrupt(vec![0]));
-        assert_eq!(check(&[7]), CompactionHashCheck::Corrupt(vec![0]));
+        assert_eq!(check(&[1, 7]), CompactionHashCheck::Corrupt(vec![M3]));
+        assert_eq!(check(&[7, 7]), CompactionHashCheck::Corrupt(vec![M1]));
+        assert_eq!(check(&[7, 8]), CompactionHashCheck::NoMajority);
+        assert_eq!(check(&[7]), CompactionHashCheck::NoMajority);
         assert_eq!(
-            check_compaction_hashes(1, &local_hash, &[], 2),
+            check_compaction_hashes(M1, &local_hash, &[], 2),
             CompactionHashCheck::Incomplete
         );
-        let other_compaction = [(2, hash(9, 4, 10)), (3, hash(1, 5, 10))];
+        let other_compaction = [(M2, hash(9, 4, 10)), (M3, hash(1, 5, 10))];
         assert_eq!(
-            check_compaction_hashes(1, &local_hash, &other_compaction, 2),
+            check_compaction_hashes(M1, &local_hash, &other_compaction, 2),
             CompactionHashCheck::Incomplete
         );
     }
@@ -188,10 +207,10 @@ mod tests {
     fn a_starting_member_detects_other_hashes_at_the_same_compaction() {
         let local_hash = hash(1, 5, 10);
         let peer_hashes = [
-            (2, hash(1, 5, 11)),
-            (3, hash(9, 5, 10)),
-            (4, hash(9, 4, 10)),
+            (M2, hash(1, 5, 11)),
+            (M3, hash(9, 5, 10)),
+            (M4, hash(9, 4, 10)),
         ];
-        assert_eq!(mismatching_members(&local_hash, &peer_hashes), [3]);
+        assert_eq!(mismatching_members(&local_hash, &peer_hashes), [M3]);
     }
 }

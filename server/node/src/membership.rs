@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use metastore_member_id::MemberId;
 use metastore_proto::commandpb::{
     MemberAdd, MemberPromote, MemberRemove, MemberUpdate, command::Request,
 };
@@ -44,7 +45,7 @@ const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The part of a member that changes the members of its cluster.
 pub struct Membership {
-    pub(crate) member_id: u64,
+    pub(crate) member_id: MemberId,
     pub(crate) rules: MemberRules,
     pub(crate) raft: RaftHandle,
     pub(crate) view: StateView,
@@ -59,7 +60,7 @@ impl Membership {
         &self,
         peer_urls: Vec<String>,
         is_learner: bool,
-    ) -> Result<(u64, Arc<Members>), Error> {
+    ) -> Result<(MemberId, Arc<Members>), Error> {
         if self.rules.strict {
             // Call all members first, so that it is known which of them respond now.
             self.raft.probe_members().await;
@@ -69,10 +70,10 @@ impl Membership {
 
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let seconds = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
-        let id = member_id(&peer_urls, "", Some(seconds));
+        let id = MemberId::new(member_id(&peer_urls, "", Some(seconds)));
 
         let addition = MemberAdd {
-            member_id: id,
+            member_id: id.get(),
             peer_urls,
             is_learner,
             learners_max: u32::try_from(self.rules.learners_max).unwrap_or(u32::MAX),
@@ -83,7 +84,7 @@ impl Membership {
 
     /// Removes a member permanently, and returns the remaining members. The call returns when the
     /// vote of the removed member no longer counts.
-    pub async fn remove_member(&self, id: u64) -> Result<Arc<Members>, Error> {
+    pub async fn remove_member(&self, id: MemberId) -> Result<Arc<Members>, Error> {
         if self.rules.strict {
             self.raft.probe_members().await;
             let is_reachable = |id| self.is_reachable(id);
@@ -97,14 +98,16 @@ impl Membership {
             .await
             .inspect_err(|error| self.warn_rejected_removal(id, error))?;
 
-        let removal = MemberRemove { member_id: id };
+        let removal = MemberRemove {
+            member_id: id.get(),
+        };
         let members = self.change_members(Request::MemberRemove(removal)).await;
 
         // Wait even if the request has failed with "not found" because an earlier request has
         // removed the member: the caller may stop the member after that answer, too. If the
         // remaining voters have no quorum, the vote cannot be removed, so there is nothing to wait
         // for.
-        if self.view.members().is_removed(id) && self.can_remove_vote(id).await {
+        if self.view.members().is_removed(id.get()) && self.can_remove_vote(id).await {
             self.wait_vote_removed(id, deadline).await?;
         }
         members
@@ -113,25 +116,25 @@ impl Membership {
     /// Changes the peer URLs of a member. Returns all members.
     pub async fn update_member(
         &self,
-        id: u64,
+        id: MemberId,
         peer_urls: Vec<String>,
     ) -> Result<Arc<Members>, Error> {
         let update = MemberUpdate {
-            member_id: id,
+            member_id: id.get(),
             peer_urls,
         };
         self.change_members(Request::MemberUpdate(update)).await
     }
 
     /// Promotes a learner to a voter, if it has nearly the whole log. Returns all members.
-    pub async fn promote_member(&self, id: u64) -> Result<Arc<Members>, Error> {
+    pub async fn promote_member(&self, id: MemberId) -> Result<Arc<Members>, Error> {
         self.raft
             .read_barrier()
             .await
             .map_err(Error::of_read_barrier)?;
         let members = self.view.members();
         // For an unknown ID or a voter, the state machine rejects the promotion when it is applied.
-        if members.is_learner(id) {
+        if members.is_learner(id.get()) {
             let progress = self.raft.progress(id).await?;
             if !is_learner_ready(progress.replicated, progress.total) {
                 tracing::error!(
@@ -145,7 +148,7 @@ impl Membership {
             }
         }
 
-        if members.get(id).is_some() && self.rules.strict {
+        if members.get(id.get()).is_some() && self.rules.strict {
             may_promote(&members).inspect_err(|error| {
                 // etcd names this field `requested_member_remove_id` for a promotion, too.
                 tracing::warn!(
@@ -157,7 +160,9 @@ impl Membership {
             })?;
         }
 
-        let promotion = MemberPromote { member_id: id };
+        let promotion = MemberPromote {
+            member_id: id.get(),
+        };
         let members = self
             .change_members(Request::MemberPromote(promotion))
             .await?;
@@ -167,12 +172,15 @@ impl Membership {
 
     /// Transfers leadership to a voter. Only the leader can do this. Returns when the other member
     /// is the leader.
-    pub async fn move_leader(&self, target: u64) -> Result<(), Error> {
+    pub async fn move_leader(&self, target: MemberId) -> Result<(), Error> {
         if !self.status.borrow().is_leader() {
             return Err(Error::NotLeader);
         }
         let members = self.view.members();
-        if members.get(target).is_none_or(|member| member.is_learner) {
+        if members
+            .get(target.get())
+            .is_none_or(|member| member.is_learner)
+        {
             return Err(Error::BadLeaderTransferee);
         }
 
@@ -180,7 +188,9 @@ impl Membership {
         let transfer = async {
             self.raft.transfer_leadership_to(target).await;
             // The client may request the status next, so wait until that shows the new leader.
-            let _ = status.wait_for(|status| status.leader == target).await;
+            let _ = status
+                .wait_for(|status| status.leader == Some(target))
+                .await;
         };
         let result = tokio::time::timeout(self.raft.request_timeout(), transfer).await;
         result.map_err(|_| Error::LeaderTransferTimeout)
@@ -212,7 +222,7 @@ impl Membership {
 
     /// Returns whether the voters that remain without `id` have a quorum, which raft needs to take
     /// away that member's vote. With strict rules, that was checked before the removal.
-    async fn can_remove_vote(&self, id: u64) -> bool {
+    async fn can_remove_vote(&self, id: MemberId) -> bool {
         let has_quorum = || self.remaining_voters(id) == RemainingVoters::HasQuorum;
         if self.rules.strict || has_quorum() {
             return true;
@@ -223,7 +233,7 @@ impl Membership {
     }
 
     /// Waits until the vote of a removed member no longer counts.
-    async fn wait_vote_removed(&self, id: u64, deadline: Instant) -> Result<(), Error> {
+    async fn wait_vote_removed(&self, id: MemberId, deadline: Instant) -> Result<(), Error> {
         match timeout_at(deadline, self.raft.wait_vote_removed(id)).await {
             Ok(true) => Ok(()),
             Ok(false) | Err(_) => Err(Error::Timeout),
@@ -251,7 +261,7 @@ impl Membership {
         );
     }
 
-    fn warn_rejected_removal(&self, id: u64, error: &Error) {
+    fn warn_rejected_removal(&self, id: MemberId, error: &Error) {
         let local_member_id = format!("{:x}", self.member_id);
         if matches!(error, Error::Unhealthy) {
             let voters = voting(&self.view.members());
@@ -272,15 +282,15 @@ impl Membership {
         }
     }
 
-    fn is_reachable(&self, id: u64) -> bool {
+    fn is_reachable(&self, id: MemberId) -> bool {
         id == self.member_id || self.raft.active_for(id).is_some()
     }
 
-    fn is_healthy(&self, id: u64) -> bool {
+    fn is_healthy(&self, id: MemberId) -> bool {
         id == self.member_id || self.raft.active_for(id) >= Some(HEALTHY_AFTER)
     }
 
-    fn remaining_voters(&self, id: u64) -> RemainingVoters {
+    fn remaining_voters(&self, id: MemberId) -> RemainingVoters {
         let voters = self.raft.voters();
         remaining_voters(&voters, &self.view.members(), id, |id| {
             self.is_reachable(id)
@@ -290,7 +300,7 @@ impl Membership {
     /// Checks that the voters except `id` have a quorum. If they have none, but a member that was
     /// added will become a voter when it has caught up, this waits until `deadline`. Without
     /// `--strict-reconfig-check`, it only requires that some voter remains.
-    async fn wait_for_quorum_without(&self, id: u64, deadline: Instant) -> Result<(), Error> {
+    async fn wait_for_quorum_without(&self, id: MemberId, deadline: Instant) -> Result<(), Error> {
         let strict = self.rules.strict;
         loop {
             match self.remaining_voters(id) {
@@ -323,12 +333,12 @@ enum RemainingVoters {
 
 /// Determines what would remain of raft's `voters` after the removal of the member `id`.
 fn remaining_voters(
-    voters: &[u64],
+    voters: &[MemberId],
     members: &Members,
-    id: u64,
-    is_reachable: impl Fn(u64) -> bool,
+    id: MemberId,
+    is_reachable: impl Fn(MemberId) -> bool,
 ) -> RemainingVoters {
-    let remaining: Vec<u64> = voters
+    let remaining: Vec<MemberId> = voters
         .iter()
         .copied()
         .filter(|voter| *voter != id)
@@ -343,9 +353,9 @@ fn remaining_voters(
     }
 
     // A pending member is a voter in the list of members, but has no vote in raft yet.
-    let is_pending = |id: u64| !voters.contains(&id) && is_reachable(id);
+    let is_pending = |id: MemberId| !voters.contains(&id) && is_reachable(id);
     let mut voting_members = members.iter().filter(|member| !member.is_learner);
-    let is_growing = voting_members.any(|member| is_pending(member.id));
+    let is_growing = voting_members.any(|member| is_pending(MemberId::new(member.id)));
     if remaining.is_empty() {
         RemainingVoters::Empty { is_growing }
     } else {
@@ -366,7 +376,7 @@ fn quorum(voters: usize) -> usize {
 /// A member that is not a learner.
 #[derive(Clone, Copy)]
 struct Voter {
-    id: u64,
+    id: MemberId,
     /// Whether the member has ever started, which gives it a name.
     has_started: bool,
 }
@@ -375,7 +385,7 @@ fn voting(members: &Members) -> Vec<Voter> {
     let voters = members.iter().filter(|member| !member.is_learner);
     voters
         .map(|member| Voter {
-            id: member.id,
+            id: MemberId::new(member.id),
             has_started: !member.name.is_empty(),
         })
         .collect()
@@ -390,7 +400,7 @@ fn started(voters: &[Voter]) -> usize {
 fn may_add(
     members: &Members,
     is_learner: bool,
-    is_healthy: impl Fn(u64) -> bool,
+    is_healthy: impl Fn(MemberId) -> bool,
 ) -> Result<(), Error> {
     let voters = voting(members);
     // The second member can always be added, otherwise no cluster could grow.
@@ -414,11 +424,11 @@ fn may_add(
 /// and IsReadyToRemoveVotingMember).
 fn may_remove(
     members: &Members,
-    id: u64,
-    is_reachable: impl Fn(u64) -> bool,
-    is_healthy: impl Fn(u64) -> bool,
+    id: MemberId,
+    is_reachable: impl Fn(MemberId) -> bool,
+    is_healthy: impl Fn(MemberId) -> bool,
 ) -> Result<(), Error> {
-    if members.is_learner(id) {
+    if members.is_learner(id.get()) {
         return Ok(());
     }
 
@@ -478,8 +488,9 @@ mod tests {
     fn a_removal_waits_only_for_reachable_members_that_become_voters() {
         use RemainingVoters::{Empty, HasQuorum, Unreachable};
         let check = |voters: &[u64], members: &Members, removed, unreachable: &[u64], expected| {
-            let is_reachable = |id| !unreachable.contains(&id);
-            let remaining = remaining_voters(voters, members, removed, is_reachable);
+            let is_reachable = |id: MemberId| !unreachable.contains(&id.get());
+            let ids: Vec<_> = voters.iter().copied().map(MemberId::new).collect();
+            let remaining = remaining_voters(&ids, members, MemberId::new(removed), is_reachable);
             assert_eq!(
                 remaining, expected,
                 "{voters:?} without {removed}, {unreachable:?} down"

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use metastore_blocking::TaskThread;
 use metastore_engine::Kind;
+use metastore_member_id::MemberId;
 use metastore_mvcc::{HashKv, MemorySizes, Store};
 use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::{Command, command::Request};
@@ -40,7 +41,7 @@ use crate::versions::Versions;
 
 /// The parts of a member, which all clones of a [`Node`] share.
 pub(crate) struct NodeInner {
-    pub(crate) member_id: u64,
+    pub(crate) member_id: MemberId,
     pub(crate) cluster_id: u64,
     pub(crate) raft: RaftHandle,
     pub(crate) store: Store,
@@ -147,7 +148,7 @@ impl Node {
 
     /// Returns the members that are known to have run MetaStore since an import from etcd,
     /// including removed ones.
-    pub fn switched_members(&self) -> Vec<u64> {
+    pub fn switched_members(&self) -> Vec<MemberId> {
         self.inner.raft.switched_members()
     }
 
@@ -310,10 +311,10 @@ impl Node {
         let status = self.inner.status.borrow();
         ResponseHeader {
             cluster_id: self.inner.cluster_id,
-            member_id: self.inner.member_id,
+            member_id: self.inner.member_id.get(),
             revision,
             raft_term: status.term,
-            leader_id: status.leader,
+            leader_id: MemberId::to_optional(status.leader),
         }
     }
 

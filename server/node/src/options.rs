@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use metastore_engine::Kind;
+use metastore_member_id::MemberId;
 use metastore_raft::{Connect, Settings};
 use metastore_state_machine::membership::identity::InitialMember;
 
@@ -119,7 +120,7 @@ pub enum Access {
 
 pub struct Options {
     pub access: Access,
-    pub member_id: u64,
+    pub member_id: MemberId,
     pub cluster_id: u64,
     pub name: String,
     pub client_urls: Vec<String>,

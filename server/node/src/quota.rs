@@ -23,6 +23,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_metrics::{Collect, Scrape};
 use metastore_mvcc::{CompactionWaiter, Store, human_size};
 use metastore_proto::commandpb::{Command, command::Request};
@@ -54,7 +55,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub struct Quota {
     /// The quota of the whole store in bytes, or 0 if there is none.
     limit: u64,
-    member_id: u64,
+    member_id: MemberId,
     raft: RaftHandle,
     store: Store,
     view: StateView,
@@ -353,7 +354,10 @@ impl Quota {
     /// Raises the alarm NOSPACE for this member, unless it is raised already.
     async fn raise_alarm(&self) -> Result<(), Error> {
         let alarms = self.view.alarms(AlarmType::Nospace);
-        if alarms.iter().any(|alarm| alarm.member_id == self.member_id) {
+        if alarms
+            .iter()
+            .any(|alarm| alarm.member_id == self.member_id.get())
+        {
             return Ok(());
         }
         if alarms.is_empty() {
@@ -362,7 +366,7 @@ impl Quota {
 
         let alarm = AlarmRequest {
             action: AlarmAction::Activate.into(),
-            member_id: self.member_id,
+            member_id: self.member_id.get(),
             alarm: AlarmType::Nospace.into(),
         };
         self.raft.propose(command(Request::Alarm(alarm))).await??;

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use metastore_blocking::TaskThread;
+use metastore_member_id::MemberId;
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::{MemberAttributes, command::Request};
 use metastore_proto::requests::command;
@@ -47,7 +48,7 @@ pub enum StartError {
     Raft(#[from] metastore_raft::StartError),
     /// Other members have different data at the same revision. The value is the ID of this member.
     #[error("{0:x} found data inconsistency with peers")]
-    Inconsistent(u64),
+    Inconsistent(MemberId),
     /// The cluster version is newer than this member.
     #[error(
         "invalid downgrade; server version {server} is lower than determined cluster version {cluster}"
@@ -93,8 +94,8 @@ impl LocalMemberInfo for LocalInfo {
         &self.version
     }
 
-    fn has_published(&self, member_id: u64) -> bool {
-        self.view.members().has_published(member_id)
+    fn has_published(&self, member_id: MemberId) -> bool {
+        self.view.members().has_published(member_id.get())
     }
 }
 
@@ -121,7 +122,7 @@ impl Node {
         let raft_options = raft_options(&options, view.clone(), local_lessor);
         let (raft, runtime) = start_raft(raft_options, machine, store.clone(), directory).await?;
 
-        let (status, receiver) = watch::channel(Status::default());
+        let (status, receiver) = watch::channel(Status::new(options.member_id, options.cluster_id));
         let node = Self {
             inner: Arc::new(NodeInner {
                 member_id: options.member_id,
@@ -208,13 +209,13 @@ impl Node {
         tokio::spawn(async move { raft.probe_members().await });
 
         let attributes = MemberAttributes {
-            member_id: self.inner.member_id,
+            member_id: self.inner.member_id.get(),
             name: name.to_owned(),
             client_urls: client_urls.to_vec(),
         };
         while self.can_catch_up() {
             let members = self.view().members();
-            let member = members.get(self.inner.member_id);
+            let member = members.get(self.inner.member_id.get());
             let is_current = member
                 .is_some_and(|member| member.name == name && member.client_urls == client_urls);
             // After an import, the attributes may be current because etcd has published them. The
@@ -368,7 +369,7 @@ async fn open(options: &Options) -> Result<(StateDirectory, Store, StateMachine)
         ..options.store_options.clone()
     };
     let identity = metastore_state_machine::Options {
-        member_id: options.member_id,
+        member_id: options.member_id.get(),
         cluster_id: options.cluster_id,
     };
 
@@ -389,7 +390,7 @@ fn raft_options(
     let members = options.initial_members.iter().map(|member| {
         let name = member.name.as_str().into();
         let peer_urls = member.peer_urls.as_slice().into();
-        (member.id, PeerNode { name, peer_urls })
+        (MemberId::new(member.id), PeerNode { name, peer_urls })
     });
     let version = options.versions.server.clone();
 
@@ -429,18 +430,18 @@ pub fn min_lease_ttl(heartbeat: Duration, election: Duration) -> i64 {
 /// Returns the first ID of a sequence that is unique over members and restarts. The member takes
 /// its lease IDs from that sequence. As in etcd's generator (pkg/idutil), an ID has two bytes of
 /// the member ID, and then the time.
-fn first_request_id(member_id: u64) -> i64 {
+fn first_request_id(member_id: MemberId) -> i64 {
     let since_epoch = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .unwrap_or_default();
     let millis = since_epoch.as_millis() as u64;
-    ((member_id << 48) | ((millis << 8) & 0x0000_ffff_ffff_ffff)) as i64
+    ((member_id.get() << 48) | ((millis << 8) & 0x0000_ffff_ffff_ffff)) as i64
 }
 
 /// Copies each change of the leader that raft reports into the member's status, and logs it.
 async fn follow_status(node: Node, status: watch::Sender<Status>) {
     let mut leadership = node.inner.raft.watch_leadership();
-    let mut previous = 0;
+    let mut previous = None;
     loop {
         let Leadership {
             leader,
@@ -453,33 +454,36 @@ async fn follow_status(node: Node, status: watch::Sender<Status>) {
         previous = leader;
 
         status.send_replace(Status {
-            member_id: node.inner.member_id,
-            cluster_id: node.inner.cluster_id,
             leader,
             term,
             is_learner,
-            ..Status::default()
+            ..Status::new(node.inner.member_id, node.inner.cluster_id)
         });
 
         // After a stop, the task goes on until it has published that there is no leader.
-        if (node.is_stopped() && leader == 0) || leadership.changed().await.is_err() {
+        if (node.is_stopped() && leader.is_none()) || leadership.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// Logs a change of the leader with the messages of etcd's raft (`node.go`). The ID 0 stands for no
-/// leader.
-fn log_leader_change(local_id: u64, previous: u64, leader: u64, term: u64) {
+/// Logs a change of the leader with the messages of etcd's raft (`node.go`).
+fn log_leader_change(
+    local_id: MemberId,
+    previous: Option<MemberId>,
+    leader: Option<MemberId>,
+    term: u64,
+) {
     match (previous, leader) {
-        (previous, leader) if previous == leader => {}
-        (0, leader) => {
+        (None, None) => {}
+        (Some(previous), Some(leader)) if previous == leader => {}
+        (None, Some(leader)) => {
             tracing::info!("raft.node: {local_id:x} elected leader {leader:x} at term {term}");
         }
-        (previous, 0) => {
+        (Some(previous), None) => {
             tracing::info!("raft.node: {local_id:x} lost leader {previous:x} at term {term}")
         }
-        (previous, leader) => tracing::info!(
+        (Some(previous), Some(leader)) => tracing::info!(
             "raft.node: {local_id:x} changed leader from {previous:x} to {leader:x} at term {term}"
         ),
     }
@@ -505,6 +509,9 @@ mod tests {
 
     #[test]
     fn request_ids_of_members_differ() {
-        assert_ne!(first_request_id(1) >> 48, first_request_id(2) >> 48);
+        assert_ne!(
+            first_request_id(MemberId::new(1)) >> 48,
+            first_request_id(MemberId::new(2)) >> 48
+        );
     }
 }

@@ -1,13 +1,15 @@
 //! The status of a member: its leader, its term and its positions in the log. The client API
 //! reports it, and the background tasks use it to find out whether this member is the leader.
 
+use metastore_member_id::MemberId;
+
 /// The status of a member in its cluster.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
-    pub member_id: u64,
+    pub member_id: MemberId,
     pub cluster_id: u64,
-    /// The id of the current leader; 0 if there is none.
-    pub leader: u64,
+    /// The current leader, if there is one.
+    pub leader: Option<MemberId>,
     pub term: u64,
     /// Index of the last log entry that is known to be committed. Like in etcd, the first index
     /// is 1.
@@ -31,8 +33,21 @@ pub struct ReportedIndexes {
 }
 
 impl Status {
+    /// Returns the status of a member that knows neither a leader nor a term yet.
+    pub fn new(member_id: MemberId, cluster_id: u64) -> Self {
+        Self {
+            member_id,
+            cluster_id,
+            leader: None,
+            term: 0,
+            committed_index: 0,
+            applied_index: 0,
+            is_learner: false,
+        }
+    }
+
     pub fn is_leader(&self) -> bool {
-        self.leader != 0 && self.leader == self.member_id
+        self.leader == Some(self.member_id)
     }
 
     /// Returns the current term if this member is the leader. A decision that it makes as the
@@ -42,6 +57,6 @@ impl Status {
     }
 
     pub fn has_leader(&self) -> bool {
-        self.leader != 0
+        self.leader.is_some()
     }
 }

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Once};
 
 use http::{Extensions, HeaderMap};
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{CLUSTER_ID_KEY, RECEIVER_KEY, SENDER_KEY};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::service::Interceptor;
@@ -18,7 +19,7 @@ pub(crate) const PROCESS_KEY: &str = "x-metastore-process";
 #[derive(Clone, Copy, Debug)]
 pub struct LocalIds {
     pub cluster: u64,
-    pub member: u64,
+    pub member: MemberId,
     /// A random number that tells this process from others with the same member id.
     pub process: u64,
 }
@@ -26,7 +27,7 @@ pub struct LocalIds {
 /// The process that has sent a request, as it names itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
-    pub member: u64,
+    pub member: MemberId,
     /// The process ID, which is 0 for all processes of earlier versions.
     pub process: u64,
     /// The address at the other end of the connection, if the server has put it into the request's
@@ -38,7 +39,7 @@ impl Sender {
     /// Reads the sender of a request. Returns `None` if the request names no member.
     pub fn of_request(headers: &HeaderMap, extensions: &Extensions) -> Option<Self> {
         Some(Self {
-            member: number(headers, SENDER_KEY)?,
+            member: MemberId::new(number(headers, SENDER_KEY)?),
             process: number(headers, PROCESS_KEY).unwrap_or(0),
             source: extensions.get().copied(),
         })
@@ -61,17 +62,17 @@ pub struct PeerHeaders {
 impl PeerHeaders {
     /// Creates headers without a process ID. They are enough for queries, which a member answers
     /// whichever process asks.
-    pub fn new(cluster_id: u64, from: u64, to: u64) -> Self {
+    pub fn new(cluster_id: u64, from: MemberId, to: MemberId) -> Self {
         Self {
             cluster: cluster_id.into(),
-            from: from.into(),
-            to: to.into(),
+            from: from.get().into(),
+            to: to.get().into(),
             process: None,
         }
     }
 
     /// Creates headers with the process ID, which are valid for all calls.
-    pub(crate) fn of_process(local: LocalIds, to: u64) -> Self {
+    pub(crate) fn of_process(local: LocalIds, to: MemberId) -> Self {
         Self {
             process: Some(local.process.into()),
             ..Self::new(local.cluster, local.member, to)
@@ -96,13 +97,13 @@ impl Interceptor for PeerHeaders {
 #[derive(Clone)]
 pub struct PeerHeaderCheck {
     cluster_id: u64,
-    member_id: u64,
+    member_id: MemberId,
     /// Only the first call from another cluster is logged, because its members repeat them.
     other_cluster: Arc<Once>,
 }
 
 impl PeerHeaderCheck {
-    pub fn new(cluster_id: u64, member_id: u64) -> Self {
+    pub fn new(cluster_id: u64, member_id: MemberId) -> Self {
         Self {
             cluster_id,
             member_id,
@@ -119,7 +120,7 @@ impl PeerHeaderCheck {
                 "cluster ID mismatch: {cluster:x} is not {:x}",
                 self.cluster_id
             )),
-            (_, Some(to)) if to != self.member_id => Some(format!(
+            (_, Some(to)) if to != self.member_id.get() => Some(format!(
                 "member ID mismatch: {to:x} is not {:x}",
                 self.member_id
             )),

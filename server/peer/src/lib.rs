@@ -24,7 +24,7 @@ pub use identity::{LocalIds, PeerHeaderCheck, PeerHeaders, Sender};
 pub use peer_metrics::{PeerMetrics, SnapshotTransferMetrics};
 pub use peers::{
     CHECK_INTERVAL, CallChannel, Client, IncomingPeer, LinkTimeouts, MeteredService, PeerLinks,
-    Peers, client_without_identity, hello_request, serve,
+    Peers, RemoteLeader, client_without_identity, hello_request, serve,
 };
 
 /// The maximum size of one message between members. It has room for the largest command (in an

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_metrics::{Counter, Gauge, GaugeGuard, Histogram, Reading, Scrape, Value, report};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -47,9 +48,13 @@ pub struct SnapshotTransferMetrics {
 }
 
 /// Adds the metrics of the other members to a scrape. `peers` has the ID and the metrics of each.
-pub(crate) fn report(scrape: &mut Scrape, local_id: u64, peers: &[(u64, Arc<PeerMetrics>)]) {
+pub(crate) fn report(
+    scrape: &mut Scrape,
+    local_id: MemberId,
+    peers: &[(MemberId, Arc<PeerMetrics>)],
+) {
     type Read = fn(&PeerMetrics) -> Option<Value>;
-    let hex = |id: u64| format!("{id:x}");
+    let hex = |id: MemberId| format!("{id:x}");
     let each = |read: Read| peers.iter().map(move |(id, peer)| ([hex(*id)], read(peer)));
     let pairs = |read: Read| each(read).map(|([id], value)| ([hex(local_id), id], value));
     report! { scrape,

@@ -26,6 +26,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use metastore_member_id::MemberId;
 use metastore_metrics::{Counter, Scrape};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
@@ -43,8 +44,8 @@ use crate::dial::Connect;
 use crate::identity::{LocalIds, PeerHeaders};
 use crate::peer_metrics::{self, PeerMetrics};
 pub use call_channel::CallChannel;
-pub use connection_monitor::CHECK_INTERVAL;
 use connection_monitor::ConnectionMonitor;
+pub use connection_monitor::{CHECK_INTERVAL, RemoteLeader};
 pub use incoming::{IncomingPeer, serve};
 pub use links::{Client, PeerLinks};
 pub use metered_service::MeteredService;
@@ -84,7 +85,7 @@ pub struct Peers {
     idle_timeout: Duration,
     runtime: Handle,
     handler: Arc<OnceLock<Weak<dyn RequestHandler>>>,
-    peers: Mutex<HashMap<u64, Peer>>,
+    peers: Mutex<HashMap<MemberId, Peer>>,
     /// Notified when a member stops responding.
     pub on_lost: Arc<Notify>,
     monitor: Mutex<ConnectionMonitor>,
@@ -117,7 +118,7 @@ impl Peers {
 
     /// Returns the links to a member, and creates them at the first call. `urls` replace the
     /// previous URLs of the member.
-    pub fn links(&self, id: u64, urls: &[String]) -> PeerLinks {
+    pub fn links(&self, id: MemberId, urls: &[String]) -> PeerLinks {
         let mut peers = self.peers.lock();
         if let Some(peer) = peers.get(&id) {
             if peer.urls.load().as_slice() != urls {
@@ -164,7 +165,7 @@ impl Peers {
     /// Starts the task that keeps all links to a member open for as long as that member responds.
     /// The call has no effect before there are links and a request handler; without a handler, the
     /// other member could not use the connections.
-    pub fn keep_connected(&self, id: u64) {
+    pub fn keep_connected(&self, id: MemberId) {
         if self.handler.get().is_some()
             && let Some(peer) = self.peers.lock().get_mut(&id)
             && let Some(reconnector) = peer.reconnector.take()
@@ -179,7 +180,7 @@ impl Peers {
     /// the member is not known here.
     pub(crate) fn accept(
         &self,
-        from: u64,
+        from: MemberId,
         purpose: Option<Purpose>,
         connection: &Arc<OpenConnection>,
     ) -> bool {
@@ -200,12 +201,11 @@ impl Peers {
     /// caller must call this every [`CHECK_INTERVAL`] while requests are sent or responses are
     /// missing.
     ///
-    /// If another member leads, `leader` has its ID, and whether it has been in contact within the
-    /// failover timeout.
-    pub fn check(&self, leader: Option<(u64, bool)>) -> bool {
+    /// `leader` is none unless another member leads.
+    pub fn check(&self, leader: Option<RemoteLeader>) -> bool {
         let mut monitor = self.monitor.lock();
         match leader {
-            Some((id, has_contact)) => monitor.set_leader(id, has_contact),
+            Some(leader) => monitor.set_leader(leader),
             None => monitor.clear_leader(),
         }
 
@@ -223,23 +223,23 @@ impl Peers {
     }
 
     /// Removes the links to members for which `is_removed` returns true, with their metrics.
-    pub fn remove(&self, is_removed: impl Fn(u64) -> bool) {
+    pub fn remove(&self, is_removed: impl Fn(MemberId) -> bool) {
         // `is_removed` is called without the lock, because a caller that has locked the membership
         // may call [`Self::links`].
-        let ids: Vec<u64> = self.peers.lock().keys().copied().collect();
+        let ids: Vec<MemberId> = self.peers.lock().keys().copied().collect();
         for id in ids.into_iter().filter(|id| is_removed(*id)) {
             self.peers.lock().remove(&id);
         }
     }
 
     /// Returns the traffic metrics of a member to which there are links.
-    pub fn metrics(&self, id: u64) -> Option<Arc<PeerMetrics>> {
+    pub fn metrics(&self, id: MemberId) -> Option<Arc<PeerMetrics>> {
         Some(self.peers.lock().get(&id)?.metrics.clone())
     }
 
     /// Returns how long a member has been responding without interruption; none if it does not
     /// respond.
-    pub fn active_for(&self, id: u64) -> Option<Duration> {
+    pub fn active_for(&self, id: MemberId) -> Option<Duration> {
         self.metrics(id)?.active_for()
     }
 
@@ -276,7 +276,7 @@ impl Peers {
     }
 
     pub fn collect_metrics(&self, scrape: &mut Scrape) {
-        let with_id = |(id, peer): (&u64, &Peer)| (*id, peer.metrics.clone());
+        let with_id = |(id, peer): (&MemberId, &Peer)| (*id, peer.metrics.clone());
         let peers: Vec<_> = self.peers.lock().iter().map(with_id).collect();
         peer_metrics::report(scrape, self.local.member, &peers);
     }
@@ -307,7 +307,7 @@ impl Peers {
 
     fn frame_client(
         &self,
-        id: u64,
+        id: MemberId,
         purpose: Purpose,
         urls: &Arc<ArcSwap<Vec<String>>>,
         metrics: &Arc<PeerMetrics>,
@@ -325,7 +325,7 @@ impl Peers {
         FrameClient::new(dialer, metrics.clone(), self.runtime.clone(), handler)
     }
 
-    fn client(&self, id: u64, channel: &CallChannel, metrics: &Arc<PeerMetrics>) -> Client {
+    fn client(&self, id: MemberId, channel: &CallChannel, metrics: &Arc<PeerMetrics>) -> Client {
         let identity = PeerHeaders::of_process(self.local, id);
         let channel = MeteredClient {
             inner: channel.clone(),
@@ -339,10 +339,10 @@ impl Peers {
 
 /// Creates the request with which a member introduces itself. It has the member's IDs and the
 /// feature level of this binary.
-pub fn hello_request(cluster_id: u64, member_id: u64) -> HelloRequest {
+pub fn hello_request(cluster_id: u64, member_id: MemberId) -> HelloRequest {
     HelloRequest {
         cluster_id,
-        member_id,
+        member_id: member_id.get(),
         ..HelloRequest::with_level()
     }
 }
@@ -392,16 +392,16 @@ mod tests {
         };
         let local = LocalIds {
             cluster: 1,
-            member: 1,
+            member: MemberId::new(1),
             process: 1,
         };
         let peers = Peers::new(local, connect_unresponsive(Arc::default()), times, runtime);
-        for id in [2, 3] {
+        for id in [2, 3].map(MemberId::new) {
             peers.links(id, &["http://unreachable".to_owned()]);
         }
-        peers.remove(|id| id == 2);
-        let remaining: Vec<u64> = peers.peers.lock().keys().copied().collect();
-        assert_eq!(remaining, [3]);
+        peers.remove(|id| id == MemberId::new(2));
+        let remaining: Vec<MemberId> = peers.peers.lock().keys().copied().collect();
+        assert_eq!(remaining, [MemberId::new(3)]);
     }
 
     /// Tests a gRPC connection. Frame connections have the same timeout, but are not tested here.

@@ -3,6 +3,7 @@
 
 use std::path::PathBuf;
 
+use metastore_member_id::MemberId;
 use metastore_proto::exit::ALREADY_BOOTSTRAPPED;
 
 /// Why a proposed command has no outcome.
@@ -54,7 +55,7 @@ pub enum StartError {
     Log(#[from] metastore_wal::Error),
     /// This member was part of the cluster before and has lost its data.
     #[error("member {0:x} {ALREADY_BOOTSTRAPPED}")]
-    AlreadyBootstrapped(u64),
+    AlreadyBootstrapped(MemberId),
     /// The member has a state but no log. The log contains its vote and the entries that it has
     /// acknowledged.
     #[error(
@@ -73,14 +74,14 @@ pub enum StartError {
     )]
     OtherHistory(PathBuf),
     #[error("member {0:x} has been permanently removed from the cluster")]
-    Removed(u64),
+    Removed(MemberId),
     /// Another member uses another storage engine. Members send each other snapshots as rows of
     /// their engine, so all members need the same engine.
     #[error(
         "member {member:x} has --storage-engine={peer_engine} and this one --storage-engine={local_engine}: all members of a cluster need the same"
     )]
     EngineMismatch {
-        member: u64,
+        member: MemberId,
         peer_engine: String,
         local_engine: String,
     },

@@ -8,6 +8,7 @@ pub(crate) mod file;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use metastore_member_id::MemberId;
 use metastore_proto::FeatureLevel;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
@@ -34,12 +35,13 @@ impl LevelTracker {
     /// Records the level that the sender of a Hello request supports.
     pub(crate) fn record_request(&self, request: &HelloRequest) {
         let level = request.supported_level();
-        self.cluster.lock().record(request.member_id, level);
+        let id = MemberId::new(request.member_id);
+        self.cluster.lock().record(id, level);
         self.refresh();
     }
 
     /// Records the level that member `id` supports, and the level that it reports for the cluster.
-    pub(crate) fn record_response(&self, id: u64, response: &HelloResponse) {
+    pub(crate) fn record_response(&self, id: MemberId, response: &HelloResponse) {
         self.cluster.lock().record(id, response.supported_level());
         self.update(response.cluster_level());
     }
@@ -77,7 +79,7 @@ impl LevelTracker {
         let ids = self.replica.other_members();
         let member = |id| Member {
             id,
-            has_started: table.has_published(id),
+            has_started: table.has_published(id.get()),
         };
         ids.into_iter().map(member).collect()
     }

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_fuzzing::{Decoder, join_parts, split_parts};
+use metastore_member_id::MemberId;
 use metastore_proto::commandpb::{self, command::Request};
 use metastore_proto::peerpb::{self, ProposeRequest, SnapshotHeader};
 use metastore_proto::requests::{IntoOp, command, put, txn};
@@ -102,7 +103,8 @@ fn membership() -> Membership {
         name: "a".into(),
         peer_urls: ["http://a:2380".to_owned()].into(),
     };
-    Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, node)])).expect("valid")
+    let id = MemberId::new(1);
+    Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, node)])).expect("valid")
 }
 
 fn proposal() -> Proposal {
@@ -150,7 +152,8 @@ fn requests() -> Vec<u8> {
         term: 1,
     };
 
-    let vote = VoteRequest::<TypeConfig>::new(Vote::new(1, 7), Some(types::log_id(1, 2)));
+    let vote =
+        VoteRequest::<TypeConfig>::new(Vote::new(1, MemberId::new(7)), Some(types::log_id(1, 2)));
     let vote = wire::vote_request(&vote, peerpb::HistoryReport::default());
 
     join_parts(&[
@@ -170,10 +173,13 @@ fn responses() -> Vec<Vec<u8>> {
             log_id: last,
             hint: None,
         }),
-        Err(AppendError::HigherVote(Vote::new_committed(2, 7))),
+        Err(AppendError::HigherVote(Vote::new_committed(
+            2,
+            MemberId::new(7),
+        ))),
     ];
 
-    let vote = VoteResponse::<TypeConfig>::new(Vote::new(1, 7), Some(last), true);
+    let vote = VoteResponse::<TypeConfig>::new(Vote::new(1, MemberId::new(7)), Some(last), true);
     let vote = wire::vote_response(&vote).encode_to_vec();
     results
         .map(|result| join_parts(&[wire::append_response(result).encode_to_vec(), vote.clone()]))

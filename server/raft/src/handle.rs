@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_metrics::{Collect, Scrape, report};
 use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::Command;
@@ -79,7 +80,7 @@ impl Collect for RaftHandle {
         let blocked = shared
             .replication
             .blocked_paths(shared.member_id, replica.view().leader);
-        let series = |path: [u64; 2]| (path.map(|id| format!("{id:x}")), true);
+        let series = |path: [MemberId; 2]| (path.map(|id| format!("{id:x}")), true);
 
         report! { scrape,
             Gauge "etcd_server_proposals_pending" = self.pending_commands(), "The current number of pending proposals to commit.";
@@ -190,7 +191,7 @@ impl RaftHandle {
         let is_new = !replica
             .shared
             .members()
-            .has_published(replica.shared.member_id);
+            .has_published(replica.shared.member_id.get());
         has_history_of_cluster(replica)
             && (!is_new || replica.log.wait_until_durable().await.is_ok())
     }
@@ -203,7 +204,7 @@ impl RaftHandle {
 
     /// Returns the members that are known to have run MetaStore since an import from etcd,
     /// including removed ones.
-    pub fn switched_members(&self) -> Vec<u64> {
+    pub fn switched_members(&self) -> Vec<MemberId> {
         self.replica.recorder.switched_members()
     }
 
@@ -315,7 +316,7 @@ impl RaftHandle {
 
     /// Transfers leadership to the voter `target`. Resolves when that member leads, which may never
     /// happen, so the caller must limit the time.
-    pub async fn transfer_leadership_to(&self, target: u64) {
+    pub async fn transfer_leadership_to(&self, target: MemberId) {
         transfer::transfer_leadership_to(&self.replica, target).await;
     }
 
@@ -326,8 +327,8 @@ impl RaftHandle {
 
     /// Returns the ids of the voters, ascending. They match the table of members, except for a
     /// member that was just added or removed.
-    pub fn voters(&self) -> Vec<u64> {
-        let mut voters: Vec<u64> = self.replica.membership().voter_ids().collect();
+    pub fn voters(&self) -> Vec<MemberId> {
+        let mut voters: Vec<MemberId> = self.replica.membership().voter_ids().collect();
         voters.sort_unstable();
         voters
     }
@@ -346,12 +347,12 @@ impl RaftHandle {
 
     /// Returns how long another member has been responding without interruption; none if it does
     /// not respond.
-    pub fn active_for(&self, member: u64) -> Option<Duration> {
+    pub fn active_for(&self, member: MemberId) -> Option<Duration> {
         self.replica.peers.active_for(member)
     }
 
     /// Asks the leader how much of the log a member has.
-    pub async fn progress(&self, member: u64) -> Result<LogProgress, ReadError> {
+    pub async fn progress(&self, member: MemberId) -> Result<LogProgress, ReadError> {
         progress::progress_from_leader(&self.replica, member).await
     }
 
@@ -375,7 +376,7 @@ impl RaftHandle {
 
     /// Waits until the vote of a removed member no longer counts. The caller must limit the time.
     /// Returns false if the removed member is this one, and no other member is reachable.
-    pub async fn wait_vote_removed(&self, member: u64) -> bool {
+    pub async fn wait_vote_removed(&self, member: MemberId) -> bool {
         removal::wait_vote_removed(&self.replica, member).await
     }
 
@@ -391,7 +392,7 @@ impl RaftHandle {
         // again. So this function publishes that there is no leader, ends the reads that need no
         // round of raft, and fails the waiting reads and proposals.
         let shared = &self.replica.shared;
-        shared.set_leadership(0, 0);
+        shared.set_leadership(None, 0);
         shared.sole_member.clear();
         self.reads.stop();
         shared.waiters.fail_all(ProposeError::Stopped);

@@ -25,6 +25,8 @@ use crate::types::Vote;
 use check_timer::CheckTimer;
 use contacts::Contacts;
 use election::Elections;
+use metastore_member_id::MemberId;
+use metastore_peer::RemoteLeader;
 use metastore_proto::Severity;
 
 pub(crate) use election::Answer;
@@ -36,7 +38,7 @@ const SOLE_LEADER_TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Options {
-    pub(crate) member_id: u64,
+    pub(crate) member_id: MemberId,
     pub(crate) timeouts: Timeouts,
     pub(crate) pre_vote: bool,
     /// Whether the first election may begin before an election timeout has passed since the start
@@ -56,7 +58,11 @@ pub(crate) enum Event {
     /// The process of the leader with this vote was found to have exited before `at`.
     LeaderExited { vote: Vote, at: Instant },
     /// A follower has acknowledged a heartbeat of this member.
-    FollowerContact { term: u64, id: u64, sent: Instant },
+    FollowerContact {
+        term: u64,
+        id: MemberId,
+        sent: Instant,
+    },
     /// This member has acknowledged a heartbeat.
     HeartbeatAccepted,
     /// This member sends a request that is not a heartbeat.
@@ -66,42 +72,41 @@ pub(crate) enum Event {
     /// The result of the [`Action::Poll`] of the tick at `asked`. There is no answer if the voter
     /// is unreachable.
     Polled {
-        id: u64,
+        id: MemberId,
         asked: Instant,
         answer: Option<Answer>,
     },
     /// This member should transfer its leadership to the voter with this id.
-    TransferRequested(u64),
+    TransferRequested(MemberId),
 }
 
 /// Something that the caller of a tick must do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Tells clients and other tasks about the leader, which is 0 if there is none.
+    /// Tells clients and other tasks about the leader and the term.
     Publish {
-        leader: u64,
+        leader: Option<MemberId>,
         term: u64,
     },
     /// Logs that no quorum responds to the heartbeats of this member any more.
     ReportQuorumLoss,
-    /// Checks the connections to the other members for missing responses. If another member leads,
-    /// `leader` has its id, and whether it has been in contact within the failover timeout. That is
-    /// the time after which a silent connection is replaced by another one.
+    /// Checks the connections to the other members for missing responses. `leader` is none unless
+    /// another member leads.
     CheckConnections {
-        leader: Option<(u64, bool)>,
+        leader: Option<RemoteLeader>,
     },
     SendHeartbeats,
     /// Asks a voter whether it has a leader, and where its log ends.
-    Poll(u64),
+    Poll(MemberId),
     /// Starts an election.
     Elect,
     /// Asks openraft to transfer leadership to the voter with this id.
-    BeginTransfer(u64),
+    BeginTransfer(MemberId),
     /// Ends the term of a transfer whose target has not campaigned in time. That is necessary
     /// because a leader accepts no writes once it has begun a transfer.
     AbortTransfer {
         vote: Vote,
-        target: u64,
+        target: MemberId,
     },
 }
 
@@ -109,7 +114,7 @@ pub(crate) enum Action {
 #[derive(Debug, Clone, Copy)]
 struct Transfer {
     vote: Vote,
-    target: u64,
+    target: MemberId,
     deadline: Instant,
 }
 
@@ -117,10 +122,10 @@ pub(crate) struct LeadershipMachine {
     options: Options,
     /// The vote at the last tick.
     vote: Option<Vote>,
-    /// The leader at the last tick; 0 if there was none.
-    leader: u64,
+    /// The leader at the last tick.
+    leader: Option<MemberId>,
     /// The leader and the term of the last [`Action::Publish`].
-    published: Option<(u64, u64)>,
+    published: Option<(Option<MemberId>, u64)>,
     contacts: Contacts,
     elections: Elections,
     checks: CheckTimer,
@@ -129,7 +134,7 @@ pub(crate) struct LeadershipMachine {
     checked_vote: Option<Vote>,
     /// When the next heartbeat is due; none while this member sends no heartbeats.
     next_heartbeat: Option<Instant>,
-    requested_transfer: Option<u64>,
+    requested_transfer: Option<MemberId>,
     transfer: Option<Transfer>,
     /// When the next tick is due, apart from the checks of the connections.
     deadline: Option<Instant>,
@@ -141,7 +146,7 @@ impl LeadershipMachine {
         Self {
             options,
             vote: None,
-            leader: 0,
+            leader: None,
             published: None,
             contacts: Contacts::default(),
             elections: Elections::new(options),
@@ -159,8 +164,10 @@ impl LeadershipMachine {
     /// leader has exited, that is true at once. Clients are notified only after an election
     /// timeout, as by etcd, so most of them never notice the change.
     pub(crate) fn is_without_leader(&self) -> bool {
-        let leader = self.leader;
-        leader == 0 || (leader != self.options.member_id && self.contacts.has_leader_exited())
+        match self.leader {
+            Some(leader) => leader != self.options.member_id && self.contacts.has_leader_exited(),
+            None => true,
+        }
     }
 
     /// Returns whether this member still sends heartbeats as the leader of `term`.
@@ -201,14 +208,15 @@ impl LeadershipMachine {
                 // until an election timeout after its request.
                 let contact = now.min(sent + self.options.timeouts.election_timeout);
                 self.contacts.record_follower(term, id, contact);
-                needs_tick = self.leader == 0;
+                needs_tick = self.leader.is_none();
             }
             Event::HeartbeatAccepted => self.checks.record_heartbeat(now),
             Event::RequestSent => self.checks.record_request(now),
             Event::ConnectionsChecked { is_answered } => {
                 // The connections of an idle member are checked less often. A member without a
                 // leader does not count as idle, so that it soon notices one.
-                self.checks.record_result(is_answered && self.leader != 0);
+                self.checks
+                    .record_result(is_answered && self.leader.is_some());
             }
             Event::Polled { id, asked, answer } => {
                 needs_tick = self.elections.record_answer(now, id, asked, answer);
@@ -251,21 +259,21 @@ impl LeadershipMachine {
 
     /// Determines the leader, and publishes it if it has changed.
     fn tick_leader(&mut self, now: Instant, observed: &Observation, actions: &mut Vec<Action>) {
-        let has_led = self.leader == self.options.member_id;
+        let has_led = self.leader == Some(self.options.member_id);
         self.leader = self.find_leader(now, observed);
         let expects_responses = observed.is_leading() && self.next_heartbeat.is_some();
-        if has_led && self.leader == 0 && expects_responses {
+        if has_led && self.leader.is_none() && expects_responses {
             actions.push(Action::ReportQuorumLoss);
         }
 
         // A follower's log stalls if its disk hangs or is full, or if entries do not reach it. It
         // then applies no more entries. It reports no leader, so that clients that require a leader
         // move their watches to another member.
-        let is_hidden = observed.is_log_stalled && self.leader != self.options.member_id;
+        let is_hidden = observed.is_log_stalled && self.leader != Some(self.options.member_id);
         // A halted leader only replicates its log. It must not expire leases or change members by
         // its outdated state.
         let is_hidden = is_hidden || observed.damage >= Severity::Halted;
-        let leader = if is_hidden { 0 } else { self.leader };
+        let leader = if is_hidden { None } else { self.leader };
 
         let term = observed.raft.vote.leader_id.term;
         let previous = self.published.replace((leader, term));
@@ -274,7 +282,7 @@ impl LeadershipMachine {
         }
     }
 
-    /// Returns the leader, or 0 if there is none.
+    /// Returns the leader, if there is one.
     ///
     /// openraft remembers a leader until it votes for another one, even after a restart. So this
     /// function does not count a leader that has been out of contact for an election timeout, that
@@ -282,10 +290,9 @@ impl LeadershipMachine {
     /// leader without a quorum cannot step down in openraft, so its followers must leave it.
     ///
     /// This member counts itself as the leader only as long as a quorum responds to it.
-    fn find_leader(&self, now: Instant, observed: &Observation) -> u64 {
-        let Some(leader) = observed.raft.leader else {
-            return 0;
-        };
+    fn find_leader(&self, now: Instant, observed: &Observation) -> Option<MemberId> {
+        // openraft accepts any id from a peer, but 0 names no member.
+        let leader = MemberId::from_optional(observed.raft.leader?.get())?;
 
         let limit = self.options.timeouts.election_timeout;
         let is_active = if leader == self.options.member_id {
@@ -300,7 +307,7 @@ impl LeadershipMachine {
             let lacks_quorum = self.contacts.time_without_quorum(observed.raft.vote) >= limit * 2;
             self.contacts.leader_age(now) <= limit && !is_unreachable && !lacks_quorum
         };
-        if is_active { leader } else { 0 }
+        is_active.then_some(leader)
     }
 
     /// Begins a requested transfer of leadership, and aborts one that has expired.
@@ -353,7 +360,7 @@ impl LeadershipMachine {
             self.checked_vote = self.vote;
             let has_contact = self.contacts.leader_age(now) <= timeouts.failover_timeout;
             let leader = match observed.raft.leader {
-                Some(id) if id != self.options.member_id => Some((id, has_contact)),
+                Some(id) if id != self.options.member_id => Some(RemoteLeader { id, has_contact }),
                 Some(_) | None => None,
             };
             actions.push(Action::CheckConnections { leader });

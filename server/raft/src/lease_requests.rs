@@ -203,11 +203,11 @@ async fn renew_once(
     id: i64,
 ) -> Result<Option<Renewal>, NoAnswer> {
     let leader = replica.shared.leadership().leader;
-    if leader == replica.shared.member_id {
+    if leader == Some(replica.shared.member_id) {
         return leases.renew_locally(replica, id).await;
     }
 
-    let control = replica.links(leader).ok_or(NoAnswer)?.control;
+    let control = replica.leader_links(leader).ok_or(NoAnswer)?.control;
     let request = LeaseRenewRequest { id };
     let response = control.call(Kind::LeaseRenew, &request).await;
     let response: LeaseRenewResponse = response.map_err(|_| NoAnswer)?;
@@ -240,11 +240,11 @@ async fn remaining_once(
     id: i64,
 ) -> Result<Option<i64>, NoAnswer> {
     let leader = replica.shared.leadership().leader;
-    if leader == replica.shared.member_id {
+    if leader == Some(replica.shared.member_id) {
         return leases.remaining_locally(replica, id).await;
     }
 
-    let control = replica.links(leader).ok_or(NoAnswer)?.control;
+    let control = replica.leader_links(leader).ok_or(NoAnswer)?.control;
     let request = LeaseRemainingRequest { id };
     let response = control.call(Kind::LeaseRemaining, &request).await;
     let response: LeaseRemainingResponse = response.map_err(|_| NoAnswer)?;
@@ -276,8 +276,8 @@ where
         }
         if Instant::now() >= deadline {
             return Err(match replica.shared.leadership().leader {
-                0 => ReadError::NoLeader,
-                _ => ReadError::Timeout,
+                None => ReadError::NoLeader,
+                Some(_) => ReadError::Timeout,
             });
         }
         tokio::time::sleep(RETRY_INTERVAL).await;

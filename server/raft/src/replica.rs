@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
+use metastore_member_id::MemberId;
 use metastore_peer::{PeerLinks, Peers};
 use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
@@ -105,7 +106,7 @@ impl Replica {
 
     /// Returns the connections to a member of the current membership. The caller is expected to
     /// send a request, so the next check of the connections looks for its response.
-    pub(crate) fn links(&self, id: u64) -> Option<PeerLinks> {
+    pub(crate) fn links(&self, id: MemberId) -> Option<PeerLinks> {
         self.shared.record(Event::RequestSent);
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
@@ -113,9 +114,19 @@ impl Replica {
         Some(self.peers.links(id, &node.peer_urls))
     }
 
+    /// Like [`Self::links`], for the leader that the caller knows. A request counts as sent even if
+    /// there is no leader.
+    pub(crate) fn leader_links(&self, leader: Option<MemberId>) -> Option<PeerLinks> {
+        let Some(leader) = leader else {
+            self.shared.record(Event::RequestSent);
+            return None;
+        };
+        self.links(leader)
+    }
+
     /// Returns whether this member leads, as far as it knows.
     pub(crate) fn is_leader(&self) -> bool {
-        self.shared.leadership().leader == self.shared.member_id
+        self.shared.leadership().leader == Some(self.shared.member_id)
     }
 
     /// Returns whether this member has lost its leader, so that it may vote for another one.
@@ -123,7 +134,7 @@ impl Replica {
         // The published leader is checked too, because the state machine of leadership keeps its
         // last leader when raft has ended. That check is skipped for a halted member, which
         // publishes no leader even though it has one.
-        (self.shared.leadership().leader == 0 && !self.shared.damage.is_halted())
+        (self.shared.leadership().leader.is_none() && !self.shared.damage.is_halted())
             || self.shared.leadership_machine().is_without_leader()
     }
 
@@ -157,10 +168,10 @@ impl Replica {
 
     /// Waits for the result of a request to `leader` until `deadline`, or until this member no
     /// longer takes that member for the leader. The request gets no shorter timeout, because a
-    /// repeated request would be just as slow.
+    /// repeated request would be just as slow. Without a leader, the wait ends when there is one.
     pub(crate) async fn ask_leader<T>(
         &self,
-        leader: u64,
+        leader: Option<MemberId>,
         deadline: Instant,
         request: impl Future<Output = Option<T>>,
     ) -> Option<T> {
@@ -168,7 +179,8 @@ impl Replica {
             let mut leadership = self.shared.watch_leadership();
             // `leader` can be this member itself, which is asked right after its election, before
             // it has published that it leads.
-            let mut leads = leader == self.shared.member_id || leadership.borrow().leader == leader;
+            let mut leads =
+                leader == Some(self.shared.member_id) || leadership.borrow().leader == leader;
             while leads {
                 leads = leadership.changed().await.is_ok() && leadership.borrow().leader == leader;
             }
@@ -191,14 +203,14 @@ impl Replica {
 
     /// Returns whether a former member no longer takes part in raft. A removed leader still does
     /// until it has transferred its leadership.
-    pub(crate) fn is_removed(&self, id: u64) -> bool {
-        let is_removed = self.shared.members().is_removed(id);
+    pub(crate) fn is_removed(&self, id: MemberId) -> bool {
+        let is_removed = self.shared.members().is_removed(id.get());
         is_removed && self.membership().get_node(&id).is_none()
     }
 
     /// Returns whether a member's vote counts, or may count again. That is true for any id while
     /// the last change of the membership is not committed, because that change may be undone.
-    pub(crate) fn may_vote(&self, id: u64) -> bool {
+    pub(crate) fn may_vote(&self, id: MemberId) -> bool {
         let now = self.membership();
         let changed_at = now.log_id().map(|changed| changed.index);
         changed_at > self.committed() || now.voter_ids().any(|voter| voter == id)
@@ -230,18 +242,18 @@ impl Replica {
     }
 
     /// Returns all other members that take part in raft, including learners.
-    pub(crate) fn other_members(&self) -> Vec<u64> {
+    pub(crate) fn other_members(&self) -> Vec<MemberId> {
         let membership = self.membership();
         let ids = membership.nodes().map(|(id, _)| *id);
         ids.filter(|id| *id != self.shared.member_id).collect()
     }
 
     /// Returns the peer URLs under which raft knows a member; none if it does not know the member.
-    pub(crate) fn registered_urls(&self, id: u64) -> Option<Vec<String>> {
+    pub(crate) fn registered_urls(&self, id: MemberId) -> Option<Vec<String>> {
         Some(self.membership().get_node(&id)?.peer_urls.to_vec())
     }
 
-    pub(crate) fn other_voters(&self) -> Vec<u64> {
+    pub(crate) fn other_voters(&self) -> Vec<MemberId> {
         let membership = self.membership();
         let voters = membership.voter_ids();
         voters.filter(|id| *id != self.shared.member_id).collect()
@@ -250,7 +262,10 @@ impl Replica {
     /// Returns the other voter with the longest log, of those for which `is_candidate` returns
     /// true. Only a leader knows the logs, so a follower returns none. A voter is the last choice
     /// if entries do not reach it, or if its own entries did not get through when it led.
-    pub(crate) fn most_up_to_date_voter(&self, is_candidate: impl Fn(u64) -> bool) -> Option<u64> {
+    pub(crate) fn most_up_to_date_voter(
+        &self,
+        is_candidate: impl Fn(MemberId) -> bool,
+    ) -> Option<MemberId> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref()?;
@@ -264,7 +279,7 @@ impl Replica {
     }
 
     /// Returns a member's progress as this member knows it; none if this member does not lead.
-    pub(crate) fn local_progress(&self, member: u64) -> Option<LogProgress> {
+    pub(crate) fn local_progress(&self, member: MemberId) -> Option<LogProgress> {
         if !self.is_leader() {
             return None;
         }
@@ -299,13 +314,13 @@ impl Replica {
 /// What the leader knows about the other members.
 pub(crate) trait PeerView {
     /// Returns whether the member responds and has almost all of the log.
-    fn has_caught_up(&self, id: u64) -> bool;
+    fn has_caught_up(&self, id: MemberId) -> bool;
     /// Returns whether the member responds.
-    fn is_reachable(&self, id: u64) -> bool;
+    fn is_reachable(&self, id: MemberId) -> bool;
 }
 
 impl PeerView for Replica {
-    fn has_caught_up(&self, id: u64) -> bool {
+    fn has_caught_up(&self, id: MemberId) -> bool {
         // On a slow connection some entries are always in flight. So it is also enough to have the
         // entries that the log had `max_election_time` ago.
         let earlier = self.earlier_length.load(Relaxed);
@@ -315,7 +330,7 @@ impl PeerView for Replica {
         self.is_reachable(id) && self.local_progress(id).is_some_and(is_close)
     }
 
-    fn is_reachable(&self, id: u64) -> bool {
+    fn is_reachable(&self, id: MemberId) -> bool {
         self.peers.active_for(id).is_some()
     }
 }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
 
+use metastore_member_id::MemberId;
 use metastore_state_machine::Members;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
@@ -27,8 +28,8 @@ use crate::shared_state::waiters::ProposalWaiters;
 /// The leader and the term as far as this member knows them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The leader; 0 if it is unknown or has lost contact with this member.
-    pub leader: u64,
+    /// The leader; none if it is unknown or has lost contact with this member.
+    pub leader: Option<MemberId>,
     pub term: u64,
     /// Whether this member is a learner in the table of members. A member that was added as a voter
     /// is none, even while raft withholds its vote until it has caught up.
@@ -36,7 +37,7 @@ pub struct Leadership {
 }
 
 pub(crate) struct SharedState {
-    pub(crate) member_id: u64,
+    pub(crate) member_id: MemberId,
     pub(crate) waiters: ProposalWaiters,
     pub(crate) group_metrics: GroupMetrics,
     pub(crate) sole_member: SoleMember,
@@ -64,7 +65,7 @@ pub(crate) struct SharedState {
 impl SharedState {
     pub(crate) fn new(options: leadership::Options, applied: u64, members: Arc<Members>) -> Self {
         let member_id = options.member_id;
-        let removed = members.is_removed(member_id);
+        let removed = members.is_removed(member_id.get());
         Self {
             member_id,
             waiters: ProposalWaiters::default(),
@@ -94,20 +95,20 @@ impl SharedState {
         self.leadership.subscribe()
     }
 
-    /// Publishes the leader, which is 0 if there is none, and the term.
-    pub(crate) fn set_leadership(&self, leader: u64, term: u64) {
+    /// Publishes the leader and the term.
+    pub(crate) fn set_leadership(&self, leader: Option<MemberId>, term: u64) {
         self.leadership.send_if_modified(|previous| {
             let current = Leadership {
                 leader,
                 term,
-                is_learner: self.members.borrow().is_learner(self.member_id),
+                is_learner: self.members.borrow().is_learner(self.member_id.get()),
             };
             let changed = *previous != current;
 
-            if current.leader != 0 && current.leader != previous.leader {
+            if current.leader.is_some() && current.leader != previous.leader {
                 self.group_metrics.leader_changes.inc();
             }
-            if current.leader == 0 && previous.leader != 0 {
+            if current.leader.is_none() && previous.leader.is_some() {
                 *self.leader_lost.lock() = Some(Instant::now());
             }
 
@@ -118,7 +119,7 @@ impl SharedState {
 
     /// Returns whether there was a leader at any time since `since`.
     pub(crate) fn had_leader_since(&self, since: Instant) -> bool {
-        self.leadership().leader != 0
+        self.leadership().leader.is_some()
             || self
                 .leader_lost
                 .lock()
@@ -146,8 +147,8 @@ impl SharedState {
             return;
         }
 
-        let is_learner = now.is_learner(self.member_id);
-        if now.is_removed(self.member_id) {
+        let is_learner = now.is_learner(self.member_id.get());
+        if now.is_removed(self.member_id.get()) {
             self.set_removed();
         }
 
@@ -281,13 +282,13 @@ mod tests {
         let shared = SharedState::new(options(), 0, Arc::default());
         let first = Instant::now();
         assert!(!shared.had_leader_since(first));
-        shared.set_leadership(2, 1);
+        shared.set_leadership(Some(MemberId::new(2)), 1);
         assert!(shared.had_leader_since(first));
-        shared.set_leadership(0, 1);
+        shared.set_leadership(None, 1);
         assert!(shared.had_leader_since(first));
         let later = Instant::now() + Duration::from_millis(1);
         assert!(!shared.had_leader_since(later));
-        shared.set_leadership(3, 2);
+        shared.set_leadership(Some(MemberId::new(3)), 2);
         assert!(shared.had_leader_since(later));
     }
 

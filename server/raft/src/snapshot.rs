@@ -12,6 +12,7 @@ mod rejections;
 
 use std::sync::Arc;
 
+use metastore_member_id::MemberId;
 use metastore_peer::Client;
 use metastore_proto::peerpb::{HistoryReport, SnapshotHeader, SnapshotProgressRequest};
 use openraft::LogIdOptionExt;
@@ -49,7 +50,7 @@ pub(crate) type SnapshotOf = openraft::type_config::alias::SnapshotOf<TypeConfig
 /// Sends a pinned state. Resolves with the receiver's vote after it has installed the state.
 pub(crate) async fn send(
     mut client: Client,
-    target: u64,
+    target: MemberId,
     vote: Vote,
     history: HistoryReport,
     snapshot: SnapshotOf,

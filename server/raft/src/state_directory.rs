@@ -291,6 +291,7 @@ fn remove_others(path: &Path, keep: u64) -> io::Result<()> {
 mod tests {
     use super::*;
     use metastore_engine::{Batch, Keyspace};
+    use metastore_member_id::MemberId;
 
     fn open(directory: &tempfile::TempDir) -> (StateDirectory, Arc<dyn Engine>) {
         try_open(directory.path()).expect("open")
@@ -305,7 +306,8 @@ mod tests {
         let directory = tempfile::tempdir().expect("temporary directory");
         let path = directory.path();
         drop(open(&directory).0.stage().expect("stage"));
-        crate::log::initial::create_initial_log(path.join("log"), 7).expect("a purged log");
+        crate::log::initial::create_initial_log(path.join("log"), MemberId::new(7))
+            .expect("a purged log");
         for current in [Some("1"), Some("2"), Some("3"), None] {
             match current {
                 Some(number) => fs::write(path.join(CURRENT), number).expect("written"),

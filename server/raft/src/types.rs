@@ -12,6 +12,7 @@ mod watch_channel;
 use std::io;
 
 use bytes::Bytes;
+use metastore_member_id::MemberId;
 use metastore_state_machine::AppliedState;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
@@ -27,7 +28,7 @@ openraft::declare_raft_types!(
     pub TypeConfig:
         D = Proposal,
         R = (),
-        NodeId = u64,
+        NodeId = MemberId,
         Node = PeerNode,
         LeaderId = leader_id_std::LeaderId<Self::Term, Self::NodeId>,
         AsyncRuntime = runtime::RaftRuntime,
@@ -43,7 +44,7 @@ pub type Vote = VoteOf<TypeConfig>;
 /// might apply to any type of another crate.
 pub type Entry = openraft::Entry<CommittedLeaderId, EntryPayload<Proposal, Membership>>;
 /// The voters and the learners.
-pub type Membership = openraft::Membership<u64, PeerNode>;
+pub type Membership = openraft::Membership<MemberId, PeerNode>;
 /// A membership and the log id that set it.
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
 /// The last log id of a snapshot and its membership.
@@ -148,9 +149,10 @@ mod tests {
             name: name.into(),
             peer_urls: [format!("http://{name}:2380")].into(),
         };
-        let nodes = BTreeMap::from([(1, node("a")), (2, node("b")), (u64::MAX, node("c"))]);
+        let [a, b, c] = [1, 2, u64::MAX].map(MemberId::new);
+        let nodes = BTreeMap::from([(a, node("a")), (b, node("b")), (c, node("c"))]);
         let joint =
-            Membership::new(vec![BTreeSet::from([1]), BTreeSet::from([1, 2])], nodes).unwrap();
+            Membership::new(vec![BTreeSet::from([a]), BTreeSet::from([a, b])], nodes).unwrap();
         let proposal = Proposal::without_client([commandpb::Command::default()]);
         for (log_id, payload) in [
             (log_id(0, 0), EntryPayload::Membership(joint)),

@@ -3,6 +3,7 @@
 //!
 //! openraft's types are never sent, because they change between its releases.
 
+use metastore_member_id::MemberId;
 use metastore_peer::Malformed;
 use metastore_proto::peerpb;
 use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult, VoteRequest, VoteResponse};
@@ -25,17 +26,18 @@ pub(crate) fn from_log_id(id: peerpb::LogId) -> LogId {
 pub(crate) fn vote(vote: &Vote) -> peerpb::Vote {
     peerpb::Vote {
         term: vote.leader_id.term,
-        node_id: vote.leader_id.voted_for,
+        node_id: vote.leader_id.voted_for.get(),
         committed: vote.committed,
     }
 }
 
 pub(crate) fn from_vote(vote: Option<peerpb::Vote>) -> Result<Vote, Malformed> {
     let vote = vote.ok_or_else(|| Malformed("no vote".into()))?;
+    let candidate = MemberId::new(vote.node_id);
     Ok(if vote.committed {
-        Vote::new_committed(vote.term, vote.node_id)
+        Vote::new_committed(vote.term, candidate)
     } else {
-        Vote::new(vote.term, vote.node_id)
+        Vote::new(vote.term, candidate)
     })
 }
 

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::OfferRequest;
 use metastore_raft::KnownHistory;
 
@@ -23,7 +24,7 @@ const MOUNT_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Ids {
     pub(crate) cluster: u64,
-    pub(crate) member: u64,
+    pub(crate) member: MemberId,
 }
 
 /// What the member knows about its old files.
@@ -45,7 +46,7 @@ pub(crate) struct Receiver<'a> {
     pub(crate) peer_urls: &'a [String],
     pub(crate) engine: &'a str,
     /// The id with which the member would return. Only this process knows it until it consents.
-    pub(crate) new_id: u64,
+    pub(crate) new_id: MemberId,
     /// The number of repairs of this data directory within the last day.
     pub(crate) recent_repairs: usize,
     /// The time since the start of this process.
@@ -76,7 +77,7 @@ impl Receiver<'_> {
         // `offer.receiver` is the id under which the sender lists this member. Only a consent
         // discloses the new id, so a sender that is not trusted cannot name it. That is why a join
         // needs no check of the certificate.
-        let is_replaced = offer.receiver == self.new_id;
+        let is_replaced = offer.receiver == self.new_id.get();
         if is_replaced && offer.is_settled {
             return Answer::Join;
         }
@@ -100,7 +101,10 @@ impl Receiver<'_> {
     /// member. An offer that calls a stopped member by its old id is no such reason, because its
     /// sender does not know of the member's removal yet.
     pub(crate) fn is_expected(&self, offer: &OfferRequest) -> bool {
-        let has_old_id = self.old.ids.is_some_and(|ids| ids.member == offer.receiver);
+        let has_old_id = self
+            .old
+            .ids
+            .is_some_and(|ids| ids.member.get() == offer.receiver);
         self.find_refusal(offer).is_none() && (self.old.is_running || !has_old_id)
     }
 
@@ -144,11 +148,11 @@ impl Receiver<'_> {
 
     /// Returns whether an offer is meant for this member, by one of its ids or by its peer URLs.
     fn is_addressed(&self, offer: &OfferRequest) -> bool {
-        if offer.receiver == self.new_id {
+        if offer.receiver == self.new_id.get() {
             return true;
         }
         if let Some(ids) = self.old.ids
-            && (offer.receiver == ids.member || offer.removed.contains(&ids.member))
+            && (offer.receiver == ids.member.get() || offer.removed.contains(&ids.member.get()))
         {
             return true;
         }
@@ -218,14 +222,14 @@ mod tests {
         let mut receiver = Receiver {
             peer_urls: &peer_urls,
             engine: "",
-            new_id: 9,
+            new_id: MemberId::new(9),
             recent_repairs: MAX_REPAIRS - 1,
             uptime: Duration::ZERO,
             has_peer_certificates: false,
             old: OldMember {
                 ids: Some(Ids {
                     cluster: 1,
-                    member: 2,
+                    member: MemberId::new(2),
                 }),
                 histories: vec![KnownHistory {
                     state: applied(1, 50),

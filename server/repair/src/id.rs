@@ -2,14 +2,16 @@
 //! any leader can tell a member whose repair was interrupted, and which needs another offer, from a
 //! member that an administrator has added and is about to start.
 
+use metastore_member_id::MemberId;
+
 const CHECKSUM_BITS: u32 = 24;
 
-pub(crate) fn generate() -> u64 {
-    with_checksum(rand::random())
+pub(crate) fn generate() -> MemberId {
+    MemberId::new(with_checksum(rand::random()))
 }
 
-pub(crate) fn is_of_repair(id: u64) -> bool {
-    id == with_checksum(id)
+pub(crate) fn is_of_repair(id: MemberId) -> bool {
+    id.get() == with_checksum(id.get())
 }
 
 /// Replaces the low bits of an id by the checksum of the others.
@@ -26,7 +28,7 @@ mod tests {
     #[test]
     fn only_generated_ids_are_those_of_a_repair() {
         let of_etcd = 0x8e9e_05c5_2164_694d;
-        assert!(is_of_repair(with_checksum(of_etcd)));
-        assert!(!is_of_repair(of_etcd) && !is_of_repair(0));
+        assert!(is_of_repair(MemberId::new(with_checksum(of_etcd))));
+        assert!(!is_of_repair(MemberId::new(of_etcd)) && !is_of_repair(MemberId::new(0)));
     }
 }

@@ -1,6 +1,7 @@
 //! Decides whether this member may replace a damaged member now. The sender of offers asks after
 //! each survey, and puts the obstacle, if there is one, into its offer. This module does no I/O.
 
+use metastore_member_id::MemberId;
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::Survey;
 
@@ -8,6 +9,8 @@ use metastore_raft::Survey;
 /// limit of its own. This one holds even if the member's disk forgets its count, and leaves room
 /// for interrupted repairs.
 const MAX_REPLACEMENTS: usize = 6;
+/// How a message names a member that is not in the list of members, or a missing leader.
+const UNKNOWN_NAME: &str = "unknown";
 
 /// Why a member cannot be replaced now. The receiver of the offer logs the text.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -35,12 +38,12 @@ pub(crate) enum Obstacle {
 /// The cluster as this member sees it before an offer.
 pub(crate) struct Situation<'a> {
     /// The id of this member.
-    pub(crate) local: u64,
-    pub(crate) leader: u64,
+    pub(crate) local: MemberId,
+    pub(crate) leader: Option<MemberId>,
     pub(crate) members: &'a [Member],
     pub(crate) survey: &'a Survey,
     /// The new id of a member that this member has just replaced, and that may not respond yet.
-    pub(crate) restarting: Option<u64>,
+    pub(crate) restarting: Option<MemberId>,
     pub(crate) is_auth_enabled: bool,
     /// Whether this member verifies the certificates of all its peers.
     pub(crate) has_peer_certificates: bool,
@@ -59,14 +62,15 @@ impl Situation<'_> {
     /// respond and keep up with the log. `leader_term` is set only if this member leads.
     pub(crate) fn check(&self, target: &Member, replacements: usize) -> Result<u64, Obstacle> {
         let survey = self.survey;
-        if survey.intact.contains(&target.id) {
+        let target_id = MemberId::new(target.id);
+        if survey.intact.contains(&target_id) {
             return Err(Obstacle::Intact);
         }
-        self.check_quorum(target.id)?;
+        self.check_quorum(target_id)?;
 
         let term = match survey.leader_term {
             Some(term) if survey.intact.contains(&self.local) => term,
-            Some(_) | None => return Err(Obstacle::NotLeader(self.name(self.leader))),
+            Some(_) | None => return Err(Obstacle::NotLeader(self.leader_name())),
         };
 
         // With authentication, the new member must not get the data unless its certificate is
@@ -84,12 +88,12 @@ impl Situation<'_> {
             return Err(Obstacle::Removal);
         }
         let is_joining = |member: &&Member| {
-            let is_coming =
-                survey.intact.contains(&member.id) || self.restarting == Some(member.id);
-            is_coming && member.id != target.id && !has_started(member)
+            let id = MemberId::new(member.id);
+            let is_coming = survey.intact.contains(&id) || self.restarting == Some(id);
+            is_coming && id != target_id && !has_started(member)
         };
         if let Some(member) = self.members.iter().find(is_joining) {
-            return Err(Obstacle::Joining(self.name(member.id)));
+            return Err(Obstacle::Joining(self.name(MemberId::new(member.id))));
         }
 
         if replacements >= MAX_REPLACEMENTS {
@@ -101,7 +105,7 @@ impl Situation<'_> {
     /// Checks that the other voters that keep up with the log are a quorum of all voters. Such a
     /// quorum shares a member with each quorum that has included the target, so no acknowledged
     /// write is lost with the target's files.
-    fn check_quorum(&self, target: u64) -> Result<(), Obstacle> {
+    fn check_quorum(&self, target: MemberId) -> Result<(), Obstacle> {
         let Survey {
             voters, current, ..
         } = self.survey;
@@ -119,12 +123,20 @@ impl Situation<'_> {
         }
     }
 
+    /// Returns how a message names the leader.
+    fn leader_name(&self) -> String {
+        match self.leader {
+            Some(leader) => self.name(leader),
+            None => UNKNOWN_NAME.to_owned(),
+        }
+    }
+
     /// Returns how a message names a member.
-    fn name(&self, id: u64) -> String {
-        match self.members.iter().find(|member| member.id == id) {
+    fn name(&self, id: MemberId) -> String {
+        match self.members.iter().find(|member| member.id == id.get()) {
             Some(member) if member.name.is_empty() => member.peer_urls.join(","),
             Some(member) => member.name.clone(),
-            None => "unknown".to_owned(),
+            None => UNKNOWN_NAME.to_owned(),
         }
     }
 }
@@ -144,7 +156,7 @@ mod tests {
             (1..)
                 .zip(voters.chars())
                 .filter(|(_, letter)| letters.contains(*letter))
-                .map(|(id, _)| id)
+                .map(|(id, _)| MemberId::new(id))
                 .collect()
         };
         let mut survey = Survey {
@@ -165,8 +177,8 @@ mod tests {
         let mut is_auth_enabled = false;
         change(&mut survey, &mut is_auth_enabled);
         let situation = Situation {
-            local: 1,
-            leader: 1,
+            local: MemberId::new(1),
+            leader: Some(MemberId::new(1)),
             members: &members,
             survey: &survey,
             restarting: None,

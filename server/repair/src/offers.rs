@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_node::{Node, Severity};
 use metastore_proto::etcdserverpb::Member;
 use metastore_proto::peerpb::OfferRequest;
@@ -26,7 +27,7 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(30);
 /// A replacement that this member has made as the leader.
 struct Replacement {
     peer_urls: Vec<String>,
-    new_id: u64,
+    new_id: MemberId,
     time: Instant,
 }
 
@@ -48,13 +49,13 @@ pub(crate) async fn run(node: Node, has_peer_certificates: bool) {
     });
 
     // Each suspect has at most one call at a time.
-    let mut calls = BTreeMap::<u64, JoinHandle<()>>::new();
+    let mut calls = BTreeMap::<MemberId, JoinHandle<()>>::new();
     while !node.is_stopped() {
         calls.retain(|_, call| !call.is_finished());
         for member in node.view().members().iter() {
             if sender.is_suspect(member) {
                 let call = || tokio::spawn(sender.clone().call(member.clone()));
-                calls.entry(member.id).or_insert_with(call);
+                calls.entry(MemberId::new(member.id)).or_insert_with(call);
             }
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -65,16 +66,17 @@ impl Sender {
     /// Returns whether another member may need a repair: it has run before or has an id that a
     /// repair has generated, and does not respond with intact files.
     fn is_suspect(&self, member: &Member) -> bool {
+        let member_id = MemberId::new(member.id);
         member.id != self.node.header(0).member_id
-            && (has_started(member) || id::is_of_repair(member.id))
-            && !self.node.replacer().seems_intact(member.id)
+            && (has_started(member) || id::is_of_repair(member_id))
+            && !self.node.replacer().seems_intact(member_id)
             // A halted member makes no offers, because its list of members is outdated.
             && self.node.damage().is_none_or(|damage| damage.severity < Severity::Halted)
     }
 
     /// Returns an offer that only describes the cluster. It is not settled, so it cannot lead to a
     /// consent.
-    fn describe(&self, receiver: u64) -> OfferRequest {
+    fn describe(&self, receiver: MemberId) -> OfferRequest {
         let node = &self.node;
         let header = node.header(0);
         let members = node.view().members();
@@ -82,7 +84,7 @@ impl Sender {
         OfferRequest {
             cluster_id: header.cluster_id,
             sender: header.member_id,
-            receiver,
+            receiver: receiver.get(),
             members: members.iter().cloned().collect(),
             removed: members.removed().collect(),
             history: Some(node.replacer().history()),
@@ -97,11 +99,12 @@ impl Sender {
     async fn call(self: Arc<Self>, member: Member) {
         let node = &self.node;
         let replacer = self.node.replacer();
+        let member_id = MemberId::new(member.id);
 
         // The first offer comes before the survey. Most suspects are down and need no survey. And
         // an emptied founder must hear of its cluster at once, or it would found that cluster
         // again.
-        let description = self.describe(member.id);
+        let description = self.describe(member_id);
         let response = node.peer_query().offer_repair(&member, description).await;
         if response.is_none() {
             return;
@@ -119,14 +122,14 @@ impl Sender {
         let is_unchanged =
             || node.view().members() == members && members.get(member.id) == Some(&member);
         let survey = replacer.survey().await;
-        let mut offer = self.describe(member.id);
+        let mut offer = self.describe(member_id);
         if !is_unchanged() {
             return;
         }
 
         let situation = Situation {
-            local: offer.sender,
-            leader: node.header(0).leader_id,
+            local: MemberId::new(offer.sender),
+            leader: MemberId::from_optional(node.header(0).leader_id),
             members: &offer.members,
             survey: &survey,
             restarting: replacements
@@ -145,8 +148,10 @@ impl Sender {
         let Some(response) = node.peer_query().offer_repair(&member, offer).await else {
             return;
         };
-        // Without a consent the response has the id 0, which is no id of a repair.
-        let new_id = response.new_id;
+        // A response without a new id is no consent.
+        let Some(new_id) = MemberId::from_optional(response.new_id) else {
+            return;
+        };
         if !id::is_of_repair(new_id) || !is_unchanged() {
             return;
         }

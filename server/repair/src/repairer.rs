@@ -14,6 +14,7 @@ use axum::Router;
 use axum::http::StatusCode;
 use metastore_data_dir::Location;
 use metastore_data_dir::replacement::{self, Placement};
+use metastore_member_id::MemberId;
 use metastore_node::{Connect, Node};
 use metastore_proto::peerpb::repair_server::{RepairServer, SERVICE_NAME};
 use tokio::time::sleep;
@@ -341,7 +342,7 @@ impl Repairer {
         if let Some(identity) = identity {
             old.ids = Some(Ids {
                 cluster: identity.cluster_id,
-                member: identity.member_id,
+                member: MemberId::new(identity.member_id),
             });
         }
         old.histories.push(history);
@@ -367,6 +368,8 @@ fn has_successor(node: &Node, peer_urls: &[String]) -> bool {
     let own_id = node.header(0).member_id;
     let members = node.view().members();
     members.iter().any(|member| {
-        member.id != own_id && id::is_of_repair(member.id) && member.peer_urls == peer_urls
+        member.id != own_id
+            && id::is_of_repair(MemberId::new(member.id))
+            && member.peer_urls == peer_urls
     })
 }

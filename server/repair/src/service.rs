@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use metastore_data_dir::replacement::{self, Placement};
 use metastore_data_dir::{Identity, Location};
+use metastore_member_id::MemberId;
 use metastore_node::{Connect, InitialMember, Node, Severity};
 use metastore_proto::peerpb::repair_server::Repair;
 use metastore_proto::peerpb::{OfferRequest, OfferResponse};
@@ -59,7 +60,7 @@ pub(crate) struct Service {
     pub(crate) has_peer_certificates: bool,
     started: Instant,
     /// The id with which the member returns after a repair.
-    new_id: u64,
+    new_id: MemberId,
     pub(crate) phase: Mutex<Phase>,
     /// The id of the last cluster that has sent an offer which may be meant for this process. While
     /// it is set, an empty founder does not found a cluster, because it may be an emptied member of
@@ -143,7 +144,7 @@ impl Service {
         });
         Identity {
             cluster_id: offer.cluster_id,
-            member_id: self.new_id,
+            member_id: self.new_id.get(),
             members: members.collect(),
             joins: true,
         }
@@ -176,7 +177,7 @@ impl Service {
                 let is_trusted = self.has_peer_certificates || !node.view().is_auth_enabled();
                 if is_removed && is_trusted {
                     node.replacer()
-                        .report_replaced(offer.sender, offer.history.clone()?);
+                        .report_replaced(MemberId::new(offer.sender), offer.history.clone()?);
                 }
 
                 // A running member usually has no damage, or only damage that it removes by itself.
@@ -315,7 +316,7 @@ pub(crate) fn describe(node: &Node) -> OldMember {
     if state.origin.is_some() {
         ids = Some(Ids {
             cluster: own.cluster_id,
-            member: own.member_id,
+            member: MemberId::new(own.member_id),
         });
     }
 
@@ -339,13 +340,14 @@ impl Repair for Service {
         request: Request<OfferRequest>,
     ) -> Result<Response<OfferResponse>, Status> {
         let new_id = match self.answer(request.into_inner()).await {
-            Ok(Reply::Consent) => self.new_id,
-            Ok(Reply::NoConsent) => 0,
+            Ok(Reply::Consent) => Some(self.new_id),
+            Ok(Reply::NoConsent) => None,
             Err(reason) => {
                 self.log_refusal(&format!("{reason:#}"));
-                0
+                None
             }
         };
+        let new_id = MemberId::to_optional(new_id);
         Ok(Response::new(OfferResponse { new_id }))
     }
 }

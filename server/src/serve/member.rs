@@ -267,7 +267,7 @@ async fn start_node(
 ) -> Result<Node, Error> {
     let mut options = node_options::node_options(config, directory, dialer).await?;
     options.engine_options.open_files = files.engine_files;
-    let member_id = options.member_id;
+    let member_id = options.member_id.get();
 
     let result = Node::start(options).await;
     // The identity that the cluster has rejected is removed, so that the next start determines it

@@ -18,6 +18,7 @@ use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
+use metastore_member_id::MemberId;
 use metastore_node::Node;
 use metastore_switch::{Member, switched_members_route};
 use metastore_transport::accept::Acceptor;
@@ -55,7 +56,10 @@ pub(super) fn router(node: &Node) -> Router {
             get(move || async move { version_response(&version) }),
         )
         // This route tells waiting members which members have already switched from etcd.
-        .merge(switched_members_route(move || switch.switched_members()))
+        .merge(switched_members_route(move || {
+            let members = switch.switched_members();
+            members.into_iter().map(MemberId::get).collect()
+        }))
         .fallback(async |request: axum::extract::Request| {
             let redirect = redirect_to_clean_path(&request, &[]);
             redirect.map_or_else(not_found, IntoResponse::into_response)

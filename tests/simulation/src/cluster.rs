@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use metastore_member_id::MemberId;
 use metastore_node::Node;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::PutRequest;
@@ -213,7 +214,7 @@ impl Cluster {
         for (address, node) in self.nodes() {
             self.world.runtime(address)?.spawn(async move {
                 // All other members reject this.
-                if let Err(error) = node.membership().move_leader(id).await {
+                if let Err(error) = node.membership().move_leader(MemberId::new(id)).await {
                     tracing::debug!(%error, "leadership was not transferred");
                 }
             });

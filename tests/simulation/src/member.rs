@@ -14,6 +14,7 @@ use hyper_util::service::TowerToHyperService;
 use metastore_api::{AccessControl, ClientApi, ConnectionOptions, TokenProvider, serve_stream};
 use metastore_data_dir::{DataDirectory, Identity, IdentityError, Location};
 use metastore_engine::Kind;
+use metastore_member_id::MemberId;
 use metastore_node::{
     Access, Connect, ConsistencyChecks, DataState, Failure, InitialMember, Limits, MemberRules,
     Node, Options, PeerStream, StartError, Versions,
@@ -270,14 +271,14 @@ fn data_state(error: &anyhow::Error) -> Option<DataState> {
 /// Lets the stored identity override the flags, or stores theirs.
 fn use_stored_identity(options: &mut Options, directory: &Path) -> Result<()> {
     if let Some(stored) = Identity::load(directory)? {
-        options.member_id = stored.member_id;
+        options.member_id = MemberId::new(stored.member_id);
         options.initial_members = stored.members;
         options.joins = stored.joins;
         return Ok(());
     }
     let identity = Identity {
         cluster_id: options.cluster_id,
-        member_id: options.member_id,
+        member_id: options.member_id.get(),
         members: options.initial_members.clone(),
         joins: options.joins,
     };
@@ -367,7 +368,7 @@ fn options(
     };
     Options {
         access: Access::ReadWrite,
-        member_id: config.id,
+        member_id: MemberId::new(config.id),
         cluster_id: CLUSTER_ID,
         name: format!("member{address}"),
         client_urls: vec![client_url(address)],

@@ -1,6 +1,7 @@
 //! The HTTP endpoint `/debug/vars`. It shows those of etcd's published variables that apply to this
 //! server, as JSON.
 
+use metastore_member_id::MemberId;
 use metastore_node::Node;
 use rustix::process::{Resource, getrlimit};
 use serde_json::json;
@@ -30,16 +31,15 @@ fn raft_status(node: &Node) -> serde_json::Value {
     // positions in the log.
     let indexes = node.reported_indexes(&status);
     let state = match status.leader {
-        leader if leader == status.member_id => "StateLeader",
-        // The leader 0 means that this member knows no leader.
-        0 => "StateCandidate",
-        _ => "StateFollower",
+        Some(leader) if leader == status.member_id => "StateLeader",
+        Some(_) => "StateFollower",
+        None => "StateCandidate",
     };
     json!({
         "id": format!("{:x}", status.member_id),
         "term": status.term,
         "commit": indexes.committed,
-        "lead": format!("{:x}", status.leader),
+        "lead": format!("{:x}", MemberId::to_optional(status.leader)),
         "raftState": state,
         "applied": indexes.applied,
     })

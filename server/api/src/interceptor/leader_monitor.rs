@@ -80,6 +80,7 @@ pub(crate) async fn wait_leader_lost(mut checks: watch::Receiver<u64>) {
 
 #[cfg(test)]
 mod tests {
+    use metastore_member_id::MemberId;
     use tokio::time::{Instant, sleep};
 
     use super::*;
@@ -88,12 +89,12 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn cancels_streams_only_after_consecutive_checks_without_a_leader() {
-        let (sender, status) = watch::channel(Status::default());
+        let (sender, status) = watch::channel(Status::new(MemberId::new(2), 1));
         let lost = tokio::spawn(wait_leader_lost(monitor_leader(status, TIMEOUT)));
         sleep(TIMEOUT * 5 / 2).await;
-        sender.send_modify(|status| status.leader = 1);
+        sender.send_modify(|status| status.leader = Some(MemberId::new(1)));
         sleep(TIMEOUT).await;
-        sender.send_modify(|status| status.leader = 0);
+        sender.send_modify(|status| status.leader = None);
         let since = Instant::now();
         lost.await.expect("no panic");
         assert_eq!(since.elapsed(), TIMEOUT * 3);
@@ -101,16 +102,16 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn new_streams_wait_only_during_the_first_election_timeout() {
-        let (sender, status) = watch::channel(Status::default());
+        let (sender, status) = watch::channel(Status::new(MemberId::new(2), 1));
         let checks = monitor_leader(status.clone(), TIMEOUT);
         let wait = || wait_for_election(status.clone(), checks.clone());
         let early = tokio::spawn(wait());
         sleep(TIMEOUT / 2).await;
-        sender.send_modify(|status| status.leader = 1);
+        sender.send_modify(|status| status.leader = Some(MemberId::new(1)));
         assert!(early.await.expect("no panic"));
 
         sleep(TIMEOUT).await;
-        sender.send_modify(|status| status.leader = 0);
+        sender.send_modify(|status| status.leader = None);
         let since = Instant::now();
         for _ in 0..2 {
             assert!(!wait().await);

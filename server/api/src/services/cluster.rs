@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use metastore_grpc::{EncodedMessage, decode};
+use metastore_member_id::MemberId;
 use metastore_node::Node;
 use metastore_proto::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -60,14 +61,18 @@ impl ClusterService {
         let (id, members) = membership.add_member(peer_urls, request.is_learner).await?;
         Ok(EncodedMessage::encode(&MemberAddResponse {
             header: Some(self.node.header(0)),
-            member: members.get(id).cloned(),
+            member: members.get(id.get()).cloned(),
             members: encode_members(&members),
         }))
     }
 
     pub(super) async fn member_remove(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MemberRemoveRequest = decode(message)?;
-        let members = self.node.membership().remove_member(request.id).await?;
+        let members = self
+            .node
+            .membership()
+            .remove_member(MemberId::new(request.id))
+            .await?;
         Ok(EncodedMessage::encode(&MemberRemoveResponse {
             header: Some(self.node.header(0)),
             members: encode_members(&members),
@@ -87,7 +92,9 @@ impl ClusterService {
         };
 
         let membership = self.node.membership();
-        let members = membership.update_member(request.id, peer_urls).await?;
+        let members = membership
+            .update_member(MemberId::new(request.id), peer_urls)
+            .await?;
         Ok(EncodedMessage::encode(&MemberUpdateResponse {
             header: Some(self.node.header(0)),
             members: encode_members(&members),
@@ -96,7 +103,11 @@ impl ClusterService {
 
     pub(super) async fn member_promote(&self, _: &Credentials, message: Bytes) -> Reply {
         let request: MemberPromoteRequest = decode(message)?;
-        let result = self.node.membership().promote_member(request.id).await;
+        let result = self
+            .node
+            .membership()
+            .promote_member(MemberId::new(request.id))
+            .await;
         let members = result.map_err(|error| {
             let rpc_error = RpcError::from(error);
             let failures = &self.metrics.promotion_failures;

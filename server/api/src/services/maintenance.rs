@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use metastore_grpc::{EncodedMessage, decode};
+use metastore_member_id::MemberId;
 use metastore_node::Node;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -63,7 +64,7 @@ impl MaintenanceService {
             header: Some(self.node.header(indexes.revision)),
             version: versions.server.clone(),
             db_size: size,
-            leader: status.leader,
+            leader: MemberId::to_optional(status.leader),
             raft_index: indexes.committed,
             raft_term: status.term,
             raft_applied_index: indexes.applied,
@@ -116,7 +117,7 @@ impl MaintenanceService {
         let request: MoveLeaderRequest = decode(message)?;
         self.node
             .membership()
-            .move_leader(request.target_id)
+            .move_leader(MemberId::new(request.target_id))
             .await?;
         Ok(EncodedMessage::encode(&MoveLeaderResponse {
             header: Some(current_header(&self.node)),

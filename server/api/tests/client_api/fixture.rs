@@ -9,6 +9,7 @@ use metastore_api::{
     TokenProvider,
 };
 use metastore_engine::Kind;
+use metastore_member_id::MemberId;
 use metastore_node::{
     Access, ConsistencyChecks, InitialMember, Limits, MemberRules, Node, QuotaRules, Versions,
     plain_tcp,
@@ -148,7 +149,7 @@ pub(crate) fn api_options() -> Options {
 fn node_options(directory: &std::path::Path) -> metastore_node::Options {
     metastore_node::Options {
         access: Access::ReadWrite,
-        member_id: MEMBER,
+        member_id: MemberId::new(MEMBER),
         cluster_id: CLUSTER,
         name: "default".to_owned(),
         client_urls: vec!["http://127.0.0.1:2379".to_owned()],

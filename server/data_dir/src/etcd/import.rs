@@ -12,6 +12,7 @@ use std::sync::Arc;
 use anyhow::{Context, ensure};
 use metastore_engine::{Batch, Engine};
 use metastore_etcd_wal::{Configuration, Position, RaftEntry, RaftLog, last_segment, to_command};
+use metastore_member_id::MemberId;
 use metastore_proto::FeatureLevel;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::etcdserverpb::Member;
@@ -321,7 +322,7 @@ fn convert_log(
     Ok(ContinuedLog {
         applied: log_position(applied.term, applied.index),
         term: hard_state.term.max(last_term),
-        vote_for,
+        vote_for: MemberId::new(vote_for),
         committed,
         entries: entries?,
     })
@@ -343,13 +344,13 @@ fn cluster_rows(
     applied: LogPosition,
 ) -> anyhow::Result<Batch> {
     let is_voter = |member: &&Member| !member.is_learner;
-    let voters: BTreeSet<u64> = cluster
+    let voters: BTreeSet<MemberId> = cluster
         .members
         .iter()
         .filter(is_voter)
-        .map(|member| member.id)
+        .map(|member| MemberId::new(member.id))
         .collect();
-    let nodes: BTreeMap<u64, PeerNode> = cluster
+    let nodes: BTreeMap<MemberId, PeerNode> = cluster
         .members
         .iter()
         .map(|member| {
@@ -357,7 +358,7 @@ fn cluster_rows(
                 name: member.name.as_str().into(),
                 peer_urls: member.peer_urls.as_slice().into(),
             };
-            (member.id, node)
+            (MemberId::new(member.id), node)
         })
         .collect();
     let raft_membership = initial_log::encode_continued_membership(applied, voters, nodes);

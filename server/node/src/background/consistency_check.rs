@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_mvcc::{HashKv, Store};
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
@@ -49,7 +50,7 @@ async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
         data_consistency::find_corrupt_member(local_id, &before, &after, &peer_hashes)
     {
         log_mismatch(suspect, mismatch, &before, &after);
-        raise_corrupt_alarm(node, term, suspect).await;
+        raise_corrupt_alarm(node, term, Some(suspect)).await;
     }
 
     let checked = peer_hashes.len();
@@ -61,7 +62,7 @@ async fn periodic_check(node: &Node, term: u64) -> Result<(), Error> {
 }
 
 /// Logs a mismatch with etcd's message. `before` and `after` are the leader's own hashes.
-fn log_mismatch(suspect: u64, mismatch: Mismatch<'_>, before: &HashKv, after: &HashKv) {
+fn log_mismatch(suspect: MemberId, mismatch: Mismatch<'_>, before: &HashKv, after: &HashKv) {
     let follower_peer_id = format!("{suspect:x}");
     match mismatch {
         Mismatch::Leader => tracing::warn!(
@@ -136,10 +137,20 @@ async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
             }
             CompactionHashCheck::Incomplete => {}
             CompactionHashCheck::Corrupt(members) => {
-                log_compaction_mismatch(node.inner.member_id, &local_hash, &peer_hashes, &members);
+                log_compaction_mismatch(
+                    node.inner.member_id,
+                    &local_hash,
+                    &peer_hashes,
+                    Some(&members),
+                );
                 for member in members {
-                    raise_corrupt_alarm(node, term, member).await;
+                    raise_corrupt_alarm(node, term, Some(member)).await;
                 }
+                return checked;
+            }
+            CompactionHashCheck::NoMajority => {
+                log_compaction_mismatch(node.inner.member_id, &local_hash, &peer_hashes, None);
+                raise_corrupt_alarm(node, term, None).await;
                 return checked;
             }
         }
@@ -148,11 +159,17 @@ async fn compact_hash_check(node: &Node, term: u64, checked: i64) -> i64 {
 }
 
 /// Logs each member in `corrupt`, whose hash differs from that of the majority. If there is no
-/// majority, `corrupt` is `[0]`, and each member that differs from the leader is logged.
-fn log_compaction_mismatch(leader: u64, local: &HashKv, peers: &MemberHashes, corrupt: &[u64]) {
-    let quorum_exist = corrupt != [0];
-    let is_reported = |member: &u64, hash: &HashKv| {
-        corrupt.contains(member) || (!quorum_exist && hash.hash != local.hash)
+/// majority, `corrupt` is none, and each member that differs from the leader is logged.
+fn log_compaction_mismatch(
+    leader: MemberId,
+    local: &HashKv,
+    peers: &MemberHashes,
+    corrupt: Option<&[MemberId]>,
+) {
+    let quorum_exist = corrupt.is_some();
+    let is_reported = |member: &MemberId, hash: &HashKv| match corrupt {
+        Some(corrupt) => corrupt.contains(member),
+        None => hash.hash != local.hash,
     };
 
     let peers = peers.iter().map(|(member, hash)| (member, hash));
@@ -173,12 +190,14 @@ fn log_compaction_mismatch(leader: u64, local: &HashKv, peers: &MemberHashes, co
 }
 
 /// Asks the other members for their hashes at `revision`. Members that return none are omitted.
-async fn fetch_hashes(node: &Node, revision: i64) -> Vec<(u64, HashKv)> {
+async fn fetch_hashes(node: &Node, revision: i64) -> Vec<(MemberId, HashKv)> {
     let members = node.view().members();
     successful_hashes(node.inner.peer_query.hashes(members.iter(), revision).await)
 }
 
-fn successful_hashes(results: Vec<(u64, Result<HashKv, HashError>)>) -> Vec<(u64, HashKv)> {
+fn successful_hashes(
+    results: Vec<(MemberId, Result<HashKv, HashError>)>,
+) -> Vec<(MemberId, HashKv)> {
     let results = results.into_iter().filter_map(|(member, result)| {
         let hash = result.inspect_err(|error| {
             let member = format!("{member:x}");
@@ -189,10 +208,11 @@ fn successful_hashes(results: Vec<(u64, Result<HashKv, HashError>)>) -> Vec<(u64
     results.collect()
 }
 
-async fn raise_corrupt_alarm(node: &Node, term: u64, member_id: u64) {
+/// Raises the alarm for a member, or for the whole cluster if `member` is none.
+async fn raise_corrupt_alarm(node: &Node, term: u64, member: Option<MemberId>) {
     let alarm = AlarmRequest {
         action: AlarmAction::Activate.into(),
-        member_id,
+        member_id: MemberId::to_optional(member),
         alarm: AlarmType::Corrupt.into(),
     };
     let command = command(Request::Alarm(alarm));

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use metastore_member_id::MemberId;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::runtime::Handle;
@@ -27,7 +28,7 @@ use crate::peer_metrics::PeerMetrics;
 /// log lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NewConnection {
-    pub member: u64,
+    pub member: MemberId,
     pub purpose: Purpose,
     pub opener: Opener,
 }

@@ -13,6 +13,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{AppendResponse, Refusal};
 use prost::Message;
 
@@ -51,7 +52,7 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// Called when more bytes of a request of an append session have arrived, but not all.
     fn append_arriving(&self, _part: PartialFrame) {}
     /// Called when a connection with a member has ended, whichever of the two opened it.
-    fn connection_ended(&self, member: u64) -> BoxFuture<'static, ()>;
+    fn connection_ended(&self, member: MemberId) -> BoxFuture<'static, ()>;
 }
 
 /// The requests of one connection that have no response yet.
@@ -89,7 +90,7 @@ impl Responder {
 
     /// Drops the unanswered requests, and tells the handler that the connection with `member` has
     /// ended.
-    pub(super) fn end(self, member: u64) -> BoxFuture<'static, ()> {
+    pub(super) fn end(self, member: MemberId) -> BoxFuture<'static, ()> {
         self.handler.connection_ended(member)
     }
 

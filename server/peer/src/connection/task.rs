@@ -10,6 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use metastore_member_id::MemberId;
 use tokio::io::split;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, Sleep, sleep};
@@ -31,7 +32,7 @@ pub(crate) type Offer = Box<dyn Fn(&Arc<OpenConnection>) -> bool + Send + Sync>;
 pub(crate) async fn serve_incoming(
     stream: Box<dyn PeerStream>,
     handler: Arc<dyn RequestHandler>,
-    from: u64,
+    from: MemberId,
     offer: Offer,
     idle_timeout: Duration,
     revoked: impl Future<Output = ()>,
@@ -59,7 +60,7 @@ pub(crate) async fn serve_incoming(
 
 pub(super) struct ConnectionTask {
     /// The member at the other end.
-    member: u64,
+    member: MemberId,
     connection: Arc<OpenConnection>,
     frame_reader: FrameReader,
     /// Handles the other member's requests. It is `None` if this member expects none.
@@ -79,7 +80,7 @@ pub(super) struct ConnectionTask {
 impl ConnectionTask {
     /// Creates a task. `read` contains the bytes that have already arrived on `stream`.
     fn new(
-        member: u64,
+        member: MemberId,
         stream: Box<dyn PeerStream>,
         read: Bytes,
         handler: Option<Arc<dyn RequestHandler>>,
@@ -101,7 +102,7 @@ impl ConnectionTask {
 
     /// Creates the task of a connection that this member has opened.
     pub(super) fn for_outgoing(
-        member: u64,
+        member: MemberId,
         stream: Box<dyn PeerStream>,
         read: Bytes,
         handler: Option<Arc<dyn RequestHandler>>,

@@ -15,6 +15,7 @@ use futures::future::join_all;
 use futures::{StreamExt, stream};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{
     AppendMatched, AppendRequest, AppendResponse, LeaseRenewRequest, LeaseRenewResponse, LogEntry,
     LogId, ProposeRequest, Refusal, append_response, refusal::Reason,
@@ -62,7 +63,7 @@ fn member_of(
         counted.fetch_add(1, SeqCst);
         let handler = handler.clone();
         let serve = move |upgrade| handle_frames(upgrade, handler.clone());
-        tokio::spawn(listen(server, 3, serve));
+        tokio::spawn(listen(server, MemberId::new(3), serve));
         Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
     });
     let metrics = Arc::new(PeerMetrics::new(Arc::default()));
@@ -85,10 +86,10 @@ fn caller(
         urls: Arc::new(ArcSwap::from_pointee(vec!["http://there".to_owned()])),
         from: LocalIds {
             cluster: cluster_id,
-            member: 2,
+            member: MemberId::new(2),
             process: 1,
         },
-        to: 3,
+        to: MemberId::new(3),
         idle_timeout,
     };
     FrameClient::new(dialer, metrics, Handle::current(), Arc::new(|| None))
@@ -99,7 +100,7 @@ fn member(handler: impl Fn(Frame) -> TestReply + Send + Sync + 'static) -> Membe
 }
 
 /// Serves one connection to the peer port of a member of cluster 1, and spawns `serve` if it is upgraded.
-async fn listen<F>(stream: DuplexStream, member_id: u64, serve: impl Fn(PeerUpgrade) -> F)
+async fn listen<F>(stream: DuplexStream, member_id: MemberId, serve: impl Fn(PeerUpgrade) -> F)
 where
     F: Future<Output = ()> + Send + 'static,
 {
@@ -119,7 +120,7 @@ where
 }
 
 async fn handle_frames(upgrade: PeerUpgrade, handler: TestHandler) {
-    assert_eq!((upgrade.from.member, upgrade.from.process), (2, 1));
+    assert_eq!((upgrade.from.member.get(), upgrade.from.process), (2, 1));
     let (read_half, write_half) = split(upgrade.into_stream().await.expect("upgraded"));
     let mut frame_reader = FrameReader::new(read_half, Bytes::new());
     let frame_writer = FrameWriter::new(write_half);

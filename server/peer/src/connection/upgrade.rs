@@ -14,6 +14,7 @@ use hyper::body::Body;
 use hyper::client::conn::http1;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{CLUSTER_ID_KEY, RECEIVER_KEY, SENDER_KEY};
 
 use crate::dial::{Connect, PeerStream, first_reachable};
@@ -63,7 +64,7 @@ pub(crate) struct PeerDialer {
     pub(crate) connect: Connect,
     pub(crate) urls: Arc<ArcSwap<Vec<String>>>,
     pub(crate) from: LocalIds,
-    pub(crate) to: u64,
+    pub(crate) to: MemberId,
     /// How long a connection may receive nothing, not even the response to a ping, before it is
     /// closed.
     pub(crate) idle_timeout: Duration,
@@ -93,9 +94,9 @@ impl PeerDialer {
             .header(CONNECTION, "upgrade")
             .header(UPGRADE, PROTOCOL)
             .header(CLUSTER_ID_KEY, self.from.cluster)
-            .header(SENDER_KEY, self.from.member)
+            .header(SENDER_KEY, self.from.member.get())
             .header(PROCESS_KEY, self.from.process)
-            .header(RECEIVER_KEY, self.to)
+            .header(RECEIVER_KEY, self.to.get())
             .header(
                 IDLE_TIMEOUT_HEADER,
                 self.idle_timeout.as_millis().to_string(),

@@ -7,12 +7,23 @@
 
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
+
 use super::links::PeerLinks;
 use crate::connection::Contact;
 
 pub const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The number of checks between two attempts to connect to a lost leader.
 const RETRY_CHECKS: u32 = 20;
+
+/// The leader, if that is another member than this one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RemoteLeader {
+    pub id: MemberId,
+    /// Whether the leader has been in contact within the failover timeout. That is the time after
+    /// which a silent connection is replaced by another one.
+    pub has_contact: bool,
+}
 
 /// Checks the frame connections to each member, and keeps track of the contact with the leader.
 pub(super) struct ConnectionMonitor {
@@ -24,7 +35,7 @@ pub(super) struct ConnectionMonitor {
 /// The state of the connection to the leader, if another member leads.
 #[derive(Default)]
 struct LeaderContact {
-    id: Option<u64>,
+    id: Option<MemberId>,
     /// Whether the leader has been in contact within the failover timeout.
     has_contact: bool,
     /// The number of checks since this member has learned of the leader.
@@ -53,15 +64,15 @@ impl ConnectionMonitor {
         }
     }
 
-    /// Notes that the member `id` leads. The counters start again if that is a new leader.
-    pub(super) fn set_leader(&mut self, id: u64, has_contact: bool) {
-        if self.leader.id != Some(id) {
+    /// Notes that another member leads. The counters start again if that is a new leader.
+    pub(super) fn set_leader(&mut self, leader: RemoteLeader) {
+        if self.leader.id != Some(leader.id) {
             self.leader = LeaderContact {
-                id: Some(id),
+                id: Some(leader.id),
                 ..LeaderContact::default()
             };
         }
-        self.leader.has_contact = has_contact;
+        self.leader.has_contact = leader.has_contact;
     }
 
     /// Notes that no other member leads.
@@ -71,7 +82,7 @@ impl ConnectionMonitor {
 
     /// Checks the connections to the member `id`, and returns whether no response is missing.
     /// `round_trip` is the last round-trip time to that member.
-    pub(super) fn check(&mut self, id: u64, links: &PeerLinks, round_trip: Duration) -> bool {
+    pub(super) fn check(&mut self, id: MemberId, links: &PeerLinks, round_trip: Duration) -> bool {
         let limit = checks(self.failover_timeout + round_trip * 2);
         let control = links.control.check(limit);
         let log = links.log.check(limit);

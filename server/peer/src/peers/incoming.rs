@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
+
 use super::Peers;
 use crate::connection::{Offer, Purpose, RequestHandler, serve_incoming};
 use crate::dial::PeerStream;
@@ -14,7 +16,7 @@ pub struct IncomingPeer {
     /// The links to all members, one of which may use the connection.
     pub peers: Arc<Peers>,
     /// The ID of the member.
-    pub from: u64,
+    pub from: MemberId,
     /// The link for which this member may send its own requests over the connection. It is `None`
     /// if the other member answers no requests on it.
     pub purpose: Option<Purpose>,

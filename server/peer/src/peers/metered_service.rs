@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::{Request, Response};
 use hyper::body::{Body as HttpBody, Frame};
+use metastore_member_id::MemberId;
 use metastore_metrics::Counter;
 use metastore_proto::peerpb::SENDER_KEY;
 use tonic::Status;
@@ -54,7 +55,7 @@ where
             .headers()
             .get(SENDER_KEY)
             .and_then(|id| id.to_str().ok());
-        let sender = sender.and_then(|id| id.parse().ok());
+        let sender = sender.and_then(|id| id.parse().ok()).map(MemberId::new);
         // Requests of unknown members are not counted.
         let Some(metrics) = sender.and_then(|id| self.peers.metrics(id)) else {
             let response = self.inner.call(request);

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::HelloRequest;
 use metastore_proto::peerpb::peer_client::PeerClient;
 use tokio::time::sleep;
@@ -28,7 +29,7 @@ const SECOND_MEMBER_DELAY: Duration = Duration::from_millis(250);
 const LOGGED_ATTEMPT: u32 = 4;
 
 pub(super) struct Reconnector {
-    pub(super) peer_id: u64,
+    pub(super) peer_id: MemberId,
     /// The request with which this member introduces itself. It contains this member's IDs.
     pub(super) hello: HelloRequest,
     pub(super) control: FrameClient,
@@ -86,7 +87,7 @@ impl Reconnector {
     }
 
     async fn open_frame_connection(&self, client: &FrameClient) -> Result<(), String> {
-        if !client.is_open() && self.hello.member_id > self.peer_id {
+        if !client.is_open() && self.hello.member_id > self.peer_id.get() {
             sleep(SECOND_MEMBER_DELAY + self.metrics.last_round_trip() * 4).await;
         }
         client
@@ -102,7 +103,11 @@ impl Reconnector {
         if channel.is_open() {
             return Ok(());
         }
-        let identity = PeerHeaders::new(self.hello.cluster_id, self.hello.member_id, self.peer_id);
+        let identity = PeerHeaders::new(
+            self.hello.cluster_id,
+            MemberId::new(self.hello.member_id),
+            self.peer_id,
+        );
         let mut client = PeerClient::with_interceptor(channel.clone(), identity);
         let response = client.hello(self.hello.clone()).await;
         response

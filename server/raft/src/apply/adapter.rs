@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::{Stream, StreamExt};
+use metastore_member_id::MemberId;
 use metastore_mvcc::Store;
 use metastore_proto::Severity;
 use metastore_proto::commandpb::{Command, Entry};
@@ -84,9 +85,10 @@ impl StateMachineAdapter {
         // The field `origin` of a batch has the id of its proposer. It is 0 if no running member
         // has proposed the batch.
         let proposal = match (&entry.payload, batch) {
-            (EntryPayload::Normal(proposal), Some(batch)) if batch.origin != 0 => {
-                Some(ProposalSource {
-                    member_id: batch.origin,
+            (EntryPayload::Normal(proposal), Some(batch)) => {
+                let proposer = MemberId::from_optional(batch.origin);
+                proposer.map(|member_id| ProposalSource {
+                    member_id,
                     checksum: proposal.checksum(),
                 })
             }
@@ -98,7 +100,7 @@ impl StateMachineAdapter {
         // can arrive although this member has given up its connection. Then only the applied entry
         // shows that the proposal was not lost.
         if let (EntryPayload::Normal(proposal), Some(batch)) = (&entry.payload, batch)
-            && batch.origin == self.shared.member_id
+            && batch.origin == self.shared.member_id.get()
         {
             self.shared.replication.record_arrival(proposal.byte_len());
         }
@@ -108,7 +110,7 @@ impl StateMachineAdapter {
                 apply_membership(&mut self.machine, entry.log_id, membership);
             }
             (_, Some(batch)) => {
-                let has_waiter = batch.origin == self.shared.member_id
+                let has_waiter = batch.origin == self.shared.member_id.get()
                     && self.shared.waiters.contains(batch.sequence);
                 let since = Instant::now();
                 let outcomes = self.machine.apply(position, batch, has_waiter);
@@ -257,11 +259,11 @@ pub(crate) fn apply_membership(
 }
 
 fn members_of(membership: &types::Membership) -> Vec<Member> {
-    let voters: std::collections::BTreeSet<u64> = membership.voter_ids().collect();
+    let voters: std::collections::BTreeSet<MemberId> = membership.voter_ids().collect();
     membership
         .nodes()
         .map(|(id, node)| Member {
-            id: *id,
+            id: id.get(),
             name: node.name.to_string(),
             peer_urls: node.peer_urls.to_vec(),
             client_urls: Vec::new(),

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use metastore_member_id::MemberId;
 use metastore_mvcc::Store;
 use metastore_proto::peerpb::{History, HistoryReport};
 use metastore_state_machine::{FatalError, LogPosition, StateMachine};
@@ -19,7 +20,7 @@ use crate::wire;
 /// The running member that has proposed an entry, and the checksum of its proposal.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ProposalSource {
-    pub(crate) member_id: u64,
+    pub(crate) member_id: MemberId,
     pub(crate) checksum: u32,
 }
 
@@ -110,8 +111,10 @@ impl HistoryRecorder {
     }
 
     /// Returns the members whose proposals prove that they have switched from etcd to MetaStore.
-    pub(crate) fn switched_members(&self) -> Vec<u64> {
-        self.recorded.lock().history.switched_members.clone()
+    pub(crate) fn switched_members(&self) -> Vec<MemberId> {
+        let history = &self.recorded.lock().history;
+        let ids = history.switched_members.iter().copied();
+        ids.map(MemberId::new).collect()
     }
 
     /// Returns the origin of the state, or none as long as the member has applied nothing.
@@ -144,7 +147,7 @@ impl HistoryRecorder {
             // A member publishes its client URLs in the state when it first serves.
             started_members: ids().filter(|id| members.has_published(*id)).collect(),
             voters: shared.voters() as u64,
-            is_leader: shared.leadership().leader == shared.member_id,
+            is_leader: shared.leadership().leader == Some(shared.member_id),
         }
     }
 }

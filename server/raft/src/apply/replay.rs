@@ -4,6 +4,7 @@
 use std::io;
 use std::ops::Range;
 
+use metastore_member_id::MemberId;
 use metastore_state_machine::{LogPosition, StateMachine};
 use metastore_wal::SalvagedLog;
 use openraft::EntryPayload;
@@ -45,7 +46,7 @@ pub struct Replayed {
 pub fn apply_log(
     log: &SalvagedLog,
     machine: &mut StateMachine,
-    member_id: Option<u64>,
+    member_id: Option<MemberId>,
     at_gap: AtGap,
 ) -> io::Result<Replayed> {
     // A sole voter commits only what it has synced, so for it any state that is ahead of the log

@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_proto::Severity;
 
 use crate::leadership::Event;
@@ -56,7 +57,7 @@ pub(crate) async fn transfer_leadership_when_full(replica: Arc<Replica>) {
 }
 
 /// Returns the voter with the longest log, of those that have free disk space and are not halted.
-async fn voter_with_disk_space(replica: &Replica) -> Option<u64> {
+async fn voter_with_disk_space(replica: &Replica) -> Option<MemberId> {
     let candidates = find_voters(replica, |hello| {
         hello.has_room && hello.damage < Severity::Halted as u32
     })

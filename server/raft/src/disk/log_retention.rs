@@ -13,6 +13,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_mvcc::Store;
 use metastore_proto::Severity;
 use openraft::async_runtime::WatchReceiver;
@@ -171,7 +172,11 @@ impl LogRetention {
         let responds = |id| id == shared.member_id || peers.active_for(id).is_some();
         // While a member is down, the limit for the size does not apply, so that it is more likely
         // to need no snapshot when it returns.
-        if shared.members().iter().all(|member| responds(member.id)) {
+        if shared
+            .members()
+            .iter()
+            .all(|member| responds(MemberId::new(member.id)))
+        {
             start.max(self.excess_end(RECENT_BYTES).unwrap_or(0))
         } else {
             start
@@ -288,7 +293,7 @@ struct RequestedPurge {
     end: u64,
     /// For each follower that lacks such an entry: the index after its last entry, and since when
     /// that index is unchanged.
-    behind: BTreeMap<u64, (u64, Instant)>,
+    behind: BTreeMap<MemberId, (u64, Instant)>,
     /// Whether disk space is so scarce that the purge waits for no follower.
     is_urgent: bool,
 }
@@ -297,7 +302,11 @@ impl RequestedPurge {
     /// Returns the followers that postpone the purge and have made no progress for
     /// [`FOLLOWER_TIMEOUT`]. If the purge is urgent, returns all followers that postpone it.
     /// `progress` has the index after the last entry of each follower.
-    fn stalled_followers(&mut self, mut progress: BTreeMap<u64, u64>, now: Instant) -> Vec<u64> {
+    fn stalled_followers(
+        &mut self,
+        mut progress: BTreeMap<MemberId, u64>,
+        now: Instant,
+    ) -> Vec<MemberId> {
         progress.retain(|_, matched| *matched < self.end);
         if self.is_urgent {
             return progress.into_keys().collect();
@@ -352,7 +361,7 @@ impl RetentionNeeds {
 }
 
 /// Returns for each follower of this member the index after the last entry that it has.
-fn follower_progress(replica: &Replica) -> BTreeMap<u64, u64> {
+fn follower_progress(replica: &Replica) -> BTreeMap<MemberId, u64> {
     let metrics = replica.raft.metrics();
     let metrics = metrics.borrow_watched();
     let members = metrics.replication.iter().flatten();
@@ -365,6 +374,10 @@ fn follower_progress(replica: &Replica) -> BTreeMap<u64, u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const M1: MemberId = MemberId::new(1);
+    const M2: MemberId = MemberId::new(2);
+    const M3: MemberId = MemberId::new(3);
 
     const NEEDS: RetentionNeeds = RetentionNeeds {
         durable: 100_000,
@@ -406,12 +419,12 @@ mod tests {
         };
         let start = Instant::now();
         let mut stalled = |slow, elapsed| {
-            requested.stalled_followers([(1, 100), (2, slow), (3, 50)].into(), start + elapsed)
+            requested.stalled_followers([(M1, 100), (M2, slow), (M3, 50)].into(), start + elapsed)
         };
         assert!(stalled(10, Duration::ZERO).is_empty());
         assert!(stalled(11, FOLLOWER_TIMEOUT / 2).is_empty());
-        assert_eq!(stalled(11, FOLLOWER_TIMEOUT), [3]);
-        assert_eq!(stalled(12, FOLLOWER_TIMEOUT + RELEASE_TIME), [3]);
+        assert_eq!(stalled(11, FOLLOWER_TIMEOUT), [M3]);
+        assert_eq!(stalled(12, FOLLOWER_TIMEOUT + RELEASE_TIME), [M3]);
         assert!(stalled(12, FOLLOWER_TIMEOUT + RELEASE_TIME + POLL_INTERVAL).is_empty());
     }
 
@@ -422,8 +435,8 @@ mod tests {
             is_urgent: true,
             ..RequestedPurge::default()
         };
-        let progress = [(1, 100), (2, 99)].into();
-        assert_eq!(requested.stalled_followers(progress, Instant::now()), [2]);
+        let progress = [(M1, 100), (M2, 99)].into();
+        assert_eq!(requested.stalled_followers(progress, Instant::now()), [M2]);
     }
 
     #[test]

@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
+
 use crate::leadership::Event;
 use crate::peer_check::hello::find_voters;
 use crate::replica::Replica;
@@ -78,7 +80,7 @@ async fn handle_long_sync(replica: &Replica) {
 /// Returns the other voters with quick syncs, if they are a quorum and have continued without this
 /// member. They have continued if this member has not synced entries that are committed, or has not
 /// synced its vote for a later term.
-async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<u64>> {
+async fn quorum_that_keeps_up(replica: &Replica) -> Option<BTreeSet<MemberId>> {
     let synced = replica.raft.watch_log_progress().get();
     let lacks_entries = replica.log.committed() > synced.and_then(|synced| synced.last_log_id);
     // The log has a vote at once, and the replica reports it only when it is durable.

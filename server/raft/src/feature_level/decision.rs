@@ -9,12 +9,13 @@
 
 use std::collections::BTreeMap;
 
+use metastore_member_id::MemberId;
 use metastore_proto::FeatureLevel;
 
 /// Another member of raft, with or without a vote.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Member {
-    pub(super) id: u64,
+    pub(super) id: MemberId,
     /// Whether the applied entries show that the member has ever run.
     pub(super) has_started: bool,
 }
@@ -23,7 +24,7 @@ pub(super) struct ClusterLevel {
     has_caught_up: bool,
     level: FeatureLevel,
     /// The supported level of each member that has been in contact since this member's start.
-    announced: BTreeMap<u64, FeatureLevel>,
+    announced: BTreeMap<MemberId, FeatureLevel>,
 }
 
 impl ClusterLevel {
@@ -41,7 +42,7 @@ impl ClusterLevel {
         self.level
     }
 
-    pub(super) fn record(&mut self, id: u64, supported: FeatureLevel) {
+    pub(super) fn record(&mut self, id: MemberId, supported: FeatureLevel) {
         self.announced.insert(id, supported);
     }
 
@@ -83,6 +84,8 @@ mod tests {
     const NONE: FeatureLevel = FeatureLevel::NONE;
     const OLD: FeatureLevel = FeatureLevel::COUNTS_REVISIONS;
     const NEW: FeatureLevel = FeatureLevel::SUPPORTED;
+    const M2: MemberId = MemberId::new(2);
+    const M3: MemberId = MemberId::new(3);
 
     fn caught_up(saved: FeatureLevel) -> ClusterLevel {
         let mut cluster = ClusterLevel::new(saved);
@@ -91,8 +94,8 @@ mod tests {
     }
 
     /// Returns the members 2 and 3, of which these have started.
-    fn members(started: &[u64]) -> [Member; 2] {
-        [2, 3].map(|id| Member {
+    fn members(started: &[MemberId]) -> [Member; 2] {
+        [M2, M3].map(|id| Member {
             id,
             has_started: started.contains(&id),
         })
@@ -100,11 +103,11 @@ mod tests {
 
     #[test]
     fn an_old_member_lowers_the_level_until_it_is_upgraded_or_removed() {
-        let all = members(&[2, 3]);
+        let all = members(&[M2, M3]);
         let mut cluster = caught_up(NONE);
-        cluster.record(2, NEW);
+        cluster.record(M2, NEW);
         for level in [OLD, NEW, OLD, NONE] {
-            cluster.record(3, level);
+            cluster.record(M3, level);
             assert_eq!(cluster.update(&all, NEW), level);
         }
         assert_eq!(cluster.update(&all[..1], NONE), NEW);
@@ -119,29 +122,29 @@ mod tests {
             (NONE, NEW, NEW),
         ] {
             let mut cluster = caught_up(saved);
-            cluster.record(2, NEW);
-            assert_eq!(cluster.update(&members(&[2, 3]), reported), expected);
+            cluster.record(M2, NEW);
+            assert_eq!(cluster.update(&members(&[M2, M3]), reported), expected);
         }
     }
 
     #[test]
     fn a_member_that_has_never_started_counts_from_its_first_contact() {
         let mut cluster = caught_up(NONE);
-        cluster.record(2, NEW);
-        assert_eq!(cluster.update(&members(&[2]), NONE), NEW);
-        cluster.record(3, OLD);
-        assert_eq!(cluster.update(&members(&[2]), NONE), OLD);
+        cluster.record(M2, NEW);
+        assert_eq!(cluster.update(&members(&[M2]), NONE), NEW);
+        cluster.record(M3, OLD);
+        assert_eq!(cluster.update(&members(&[M2]), NONE), OLD);
     }
 
     #[test]
     fn an_outdated_list_of_members_does_not_raise_the_level() {
         let mut cluster = ClusterLevel::new(NONE);
         assert_eq!(cluster.update(&[], NONE), NONE);
-        cluster.record(2, NEW);
-        assert_eq!(cluster.update(&members(&[2])[..1], OLD), OLD);
-        assert_eq!(cluster.update(&members(&[2]), OLD), OLD);
+        cluster.record(M2, NEW);
+        assert_eq!(cluster.update(&members(&[M2])[..1], OLD), OLD);
+        assert_eq!(cluster.update(&members(&[M2]), OLD), OLD);
         cluster.set_caught_up();
-        assert_eq!(cluster.update(&members(&[2, 3]), OLD), OLD);
+        assert_eq!(cluster.update(&members(&[M2, M3]), OLD), OLD);
     }
 
     #[test]
@@ -149,7 +152,7 @@ mod tests {
         let later = FeatureLevel(NEW.0 + 1);
         let mut cluster = caught_up(later);
         assert_eq!(cluster.update(&[], later), NEW);
-        cluster.record(2, later);
-        assert_eq!(cluster.update(&members(&[2, 3]), later), NEW);
+        cluster.record(M2, later);
+        assert_eq!(cluster.update(&members(&[M2, M3]), later), NEW);
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_peer::{Connect, client_without_identity, hello_request};
 use metastore_proto::peerpb::HelloResponse;
 use tokio::runtime::Handle;
@@ -107,9 +108,9 @@ async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
 /// The other members in `--initial-cluster`.
 struct InitialPeers {
     cluster_id: u64,
-    local_id: u64,
+    local_id: MemberId,
     /// Each peer URL with the id of its member.
-    urls: Vec<(u64, String)>,
+    urls: Vec<(MemberId, String)>,
     connect: Connect,
     settings: Settings,
 }
@@ -130,7 +131,7 @@ impl InitialPeers {
     }
 
     /// Sends a Hello request to each URL, and returns the responses with the ids of their members.
-    async fn call_all(&self) -> Vec<(u64, HelloResponse)> {
+    async fn call_all(&self) -> Vec<(MemberId, HelloResponse)> {
         let mut calls = Vec::new();
         for (id, url) in &self.urls {
             calls.push(self.call(*id, url.clone()));
@@ -138,7 +139,7 @@ impl InitialPeers {
         join_all(calls).await.into_iter().flatten().collect()
     }
 
-    async fn call(&self, id: u64, url: String) -> Option<(u64, HelloResponse)> {
+    async fn call(&self, id: MemberId, url: String) -> Option<(MemberId, HelloResponse)> {
         let connect = self.connect.clone();
         let mut client = client_without_identity(connect, url, self.settings.peer_idle_timeout);
         let call = client.hello(hello_request(self.cluster_id, self.local_id));
@@ -155,7 +156,7 @@ impl InitialPeers {
 /// If `id` belongs to another cluster, it is expected to be replaced, so this member starts and
 /// waits for that (etcd: `isMemberBootstrapped` in server/etcdserver/cluster_util.go). The
 /// exception is another cluster that knows this member's id.
-fn check_peer(id: u64, response: &HelloResponse, options: &Options) -> Result<(), StartError> {
+fn check_peer(id: MemberId, response: &HelloResponse, options: &Options) -> Result<(), StartError> {
     if response.cluster_id != options.cluster_id {
         return if response.asker_known {
             Err(StartError::AlreadyBootstrapped(options.member_id))

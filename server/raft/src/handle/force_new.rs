@@ -21,6 +21,7 @@ use std::io;
 
 use futures::TryStreamExt;
 use metastore_blocking::block_in_place;
+use metastore_member_id::MemberId;
 use metastore_proto::commandpb::{OnlyMember, RevisionBump, command::Request};
 use metastore_proto::requests::command;
 use metastore_state_machine::StateMachine;
@@ -49,7 +50,7 @@ fn warn_without_effect(bump: &RevisionBump, reason: &str) {
 
 /// The log and the state of a member whose raft does not run yet.
 pub(super) struct Survivor<'a> {
-    pub(super) id: u64,
+    pub(super) id: MemberId,
     pub(super) log: &'a mut LogStore,
     pub(super) machine: &'a mut StateMachine,
 }
@@ -103,7 +104,7 @@ impl Survivor<'_> {
 
         let node = self.peer_node(urls);
         let only_member = OnlyMember {
-            member_id: self.id,
+            member_id: self.id.get(),
             peer_urls: node.peer_urls.to_vec(),
             revision_bump: needs_bump.then(|| bump.clone()),
         };
@@ -136,7 +137,7 @@ impl Survivor<'_> {
     /// Returns the name and the peer URLs of this member for its new membership.
     fn peer_node(&self, configured_urls: &[String]) -> PeerNode {
         let members = self.machine.view().members();
-        let current = members.get(self.id);
+        let current = members.get(self.id.get());
         // A removed member is no longer in the table of members, and without a URL no other member
         // could join it. So it uses the URLs in its flags.
         let peer_urls = current.map(|member| member.peer_urls.as_slice());

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_peer::Connect;
 use metastore_proto::commandpb::RevisionBump;
 
@@ -44,9 +45,9 @@ pub struct Settings {
 /// The identity of a member, its settings, and what raft needs from other crates.
 pub struct Options {
     pub cluster_id: u64,
-    pub member_id: u64,
+    pub member_id: MemberId,
     /// The initial members of an empty member, including itself, by id.
-    pub initial_members: BTreeMap<u64, PeerNode>,
+    pub initial_members: BTreeMap<MemberId, PeerNode>,
     /// Whether an empty member joins an existing cluster, and waits for its log instead of
     /// bootstrapping.
     pub joins: bool,

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_proto::Severity;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::commandpb::{MemberAdd, MemberRemove};
@@ -34,13 +35,13 @@ pub struct Survey {
     /// The term in which a quorum has confirmed this member as the leader; none if it does not
     /// lead.
     pub leader_term: Option<u64>,
-    pub voters: BTreeSet<u64>,
+    pub voters: BTreeSet<MemberId>,
     /// The members that respond with the same history as this member, and keep up with the log as
     /// far as this member can tell.
-    pub current: BTreeSet<u64>,
+    pub current: BTreeSet<MemberId>,
     /// The members that respond with the same history as this member, and whose files need no
     /// replacement.
-    pub intact: BTreeSet<u64>,
+    pub intact: BTreeSet<MemberId>,
     /// Whether the vote of a removed member may still count.
     pub has_removed_voter: bool,
 }
@@ -56,7 +57,7 @@ impl RaftHandle {
 
 impl Replacer {
     /// Returns whether another member is connected, and had intact files at its last response.
-    pub fn seems_intact(&self, id: u64) -> bool {
+    pub fn seems_intact(&self, id: MemberId) -> bool {
         self.replica.is_reachable(id) && self.prober.was_intact(id)
     }
 
@@ -85,7 +86,7 @@ impl Replacer {
         let others = replica.other_members();
         let responses = join_all(others.iter().map(|id| call_hello(replica, *id))).await;
 
-        let leads = leadership.leader == local
+        let leads = leadership.leader == Some(local)
             && wait_all_applied(replica).await.is_ok()
             && replica.shared.leadership() == leadership;
 
@@ -95,7 +96,9 @@ impl Replacer {
             ..Survey::default()
         };
         let members = replica.shared.members();
-        survey.has_removed_voter = members.removed().any(|id| replica.may_vote(id));
+        survey.has_removed_voter = members
+            .removed()
+            .any(|id| replica.may_vote(MemberId::new(id)));
 
         if !replica.disk_space.is_full() {
             survey.current.insert(local);
@@ -121,11 +124,11 @@ impl Replacer {
 
     /// Replaces the member `old` by a member with its peer URLs and the id `new_id`, if this member
     /// still leads in `term`. Returns whether this member has applied the replacement.
-    pub async fn replace(&self, term: u64, old: &Member, new_id: u64) -> bool {
+    pub async fn replace(&self, term: u64, old: &Member, new_id: MemberId) -> bool {
         let proposal = Proposal::without_client(replacement(old, new_id).map(command));
         let appended = append(&self.replica.raft, proposal, term);
         let _ = tokio::time::timeout(self.replica.timeouts.request_timeout, appended).await;
-        self.replica.shared.members().get(new_id).is_some()
+        self.replica.shared.members().get(new_id.get()).is_some()
     }
 
     /// Stops this member, because `sender` lists its peer URLs under a newer id. The cluster then
@@ -135,11 +138,11 @@ impl Replacer {
     /// An administrator may have restored this member on purpose. That is known if the sender's
     /// data is not from this member's restore, and is possible if this member is the sole voter. In
     /// both cases, the comparison of the histories decides whether it stops.
-    pub fn report_replaced(&self, sender: u64, mut history: HistoryReport) {
+    pub fn report_replaced(&self, sender: MemberId, mut history: HistoryReport) {
         if self.replica.is_sole_voter() || is_restored_without(&self.replica, &history) {
             // The comparison only stops a member that the sender lists, so this member is added to
             // the list.
-            history.members.push(self.replica.shared.member_id);
+            history.members.push(self.replica.shared.member_id.get());
             // The check itself stops the member.
             let _ = check_report(&self.replica, sender, None, history);
         } else {
@@ -156,16 +159,20 @@ impl Replacer {
 ///   of the new id. The second addition succeeds.
 /// - Otherwise the first two commands add and remove the new id. A removed id cannot be added
 ///   again, so the second addition fails.
-fn replacement(old: &Member, new_id: u64) -> [Request; 6] {
+fn replacement(old: &Member, new_id: MemberId) -> [Request; 6] {
     let add = || {
         Request::MemberAdd(MemberAdd {
-            member_id: new_id,
+            member_id: new_id.get(),
             peer_urls: old.peer_urls.clone(),
             is_learner: old.is_learner,
             learners_max: u32::MAX,
         })
     };
-    let remove = |member_id| Request::MemberRemove(MemberRemove { member_id });
+    let remove = |id: MemberId| {
+        Request::MemberRemove(MemberRemove {
+            member_id: id.get(),
+        })
+    };
     let disarm = |alarm: AlarmType| {
         Request::Alarm(AlarmRequest {
             action: AlarmAction::Deactivate.into(),
@@ -177,7 +184,7 @@ fn replacement(old: &Member, new_id: u64) -> [Request; 6] {
     [
         add(),
         remove(new_id),
-        remove(old.id),
+        remove(MemberId::new(old.id)),
         add(),
         disarm(AlarmType::Nospace),
         disarm(AlarmType::Corrupt),

@@ -5,6 +5,7 @@
 //! entries have comparable runs after the next election. The current run also has checkpoints,
 //! which are its checksums at earlier indexes, for the comparison with a member that lags.
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{Checkpoint, History, HistoryRun};
 use metastore_state_machine::LogPosition;
 use prost::Message;
@@ -77,21 +78,21 @@ pub(crate) fn encode_earlier_runs(history: &History) -> Vec<u8> {
 /// Returns whether the history may have begun in etcd, and does not show yet that this member runs
 /// MetaStore. Earlier versions do not mark their imports, so any history that is not recorded from
 /// its first entry counts.
-pub(crate) fn lacks_switch(history: &History, member_id: u64) -> bool {
+pub(crate) fn lacks_switch(history: &History, member_id: MemberId) -> bool {
     history.runs.first().is_some_and(|run| run.start > 0)
-        && !history.switched_members.contains(&member_id)
+        && !history.switched_members.contains(&member_id.get())
 }
 
 /// Records that a member has proposed an entry, which proves that it runs MetaStore. Returns
 /// whether that has changed the history.
-pub(crate) fn add_proposer(history: &mut History, member_id: u64) -> bool {
+pub(crate) fn add_proposer(history: &mut History, member_id: MemberId) -> bool {
     if !lacks_switch(history, member_id) {
         return false;
     }
     if history.switched_members.len() >= MAX_SWITCHED_MEMBERS {
         history.switched_members.remove(0);
     }
-    history.switched_members.push(member_id);
+    history.switched_members.push(member_id.get());
     true
 }
 

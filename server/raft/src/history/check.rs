@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use metastore_member_id::MemberId;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -56,7 +57,7 @@ impl HistoryCheck {
     }
 
     /// Returns whether member `id` is known to have another history.
-    pub(crate) fn differs_from(&self, id: u64) -> bool {
+    pub(crate) fn differs_from(&self, id: MemberId) -> bool {
         self.reports.lock().differs_from(id)
     }
 

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::HelloResponse;
 use parking_lot::Mutex;
 
@@ -21,7 +22,7 @@ pub(crate) struct RestoreCheck {
 /// The members that have said that they did not know this member before its restore.
 #[derive(Default)]
 struct ClearedMembers {
-    ids: BTreeSet<u64>,
+    ids: BTreeSet<MemberId>,
     /// Whether one of them has a leader, so that it speaks for the whole cluster.
     has_leader: bool,
 }
@@ -39,7 +40,7 @@ impl RestoreCheck {
     }
 
     /// Records that member `id` has said in its response that it did not know this one.
-    pub(crate) fn clear(&self, id: u64, response: &HelloResponse) {
+    pub(crate) fn clear(&self, id: MemberId, response: &HelloResponse) {
         let mut cleared = self.cleared.lock();
         cleared.ids.insert(id);
         if response.knows_leader {
@@ -49,7 +50,7 @@ impl RestoreCheck {
 
     /// Returns whether member `id`, or a member with a leader, has said that it did not know this
     /// one.
-    pub(crate) fn is_cleared(&self, id: u64) -> bool {
+    pub(crate) fn is_cleared(&self, id: MemberId) -> bool {
         let cleared = self.cleared.lock();
         cleared.has_leader || cleared.ids.contains(&id)
     }

@@ -1,5 +1,6 @@
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{History, HistoryReport, LogId};
 use metastore_state_machine::LogPosition;
 use prost::Message;
@@ -12,6 +13,10 @@ use super::verdict::{Local, PeerReports, Verdict};
 use crate::types::Vote;
 
 const CONFIRMATION_TIME: Duration = Duration::from_secs(2);
+const M1: MemberId = MemberId::new(1);
+const M2: MemberId = MemberId::new(2);
+const M3: MemberId = MemberId::new(3);
+const M5: MemberId = MemberId::new(5);
 
 /// Returns the entries of a log. `|` is the first entry of the next term, and a letter a proposal.
 fn links(log: &str) -> impl Iterator<Item = Link> {
@@ -72,18 +77,21 @@ fn leading(log: &str) -> HistoryReport {
 /// Returns member 1 of three, without a leader.
 fn member(log: &str) -> Local {
     Local {
-        id: 1,
+        id: M1,
         report: applied(log),
         committed: last_applied(&applied(log)),
-        voters: vec![1, 2, 3],
+        voters: vec![M1, M2, M3],
         has_replayed: true,
-        ..Local::default()
+        vote: None,
+        is_blank: false,
+        has_leader: false,
+        removed: Vec::new(),
     }
 }
 
 fn founder(log: &str) -> Local {
     let mut local = member(log);
-    (local.voters, local.has_leader) = (vec![1], true);
+    (local.voters, local.has_leader) = (vec![M1], true);
     (local.report.members, local.report.voters) = (vec![1], 1);
     local
 }
@@ -91,7 +99,8 @@ fn founder(log: &str) -> Local {
 /// Returns the verdicts at the first contact with member 2, and when that has lasted.
 fn verdicts(local: &Local, vote: Option<Vote>, report: &HistoryReport) -> [Verdict; 2] {
     let (mut reports, start) = (PeerReports::new(CONFIRMATION_TIME), Instant::now());
-    [start, start + CONFIRMATION_TIME].map(|now| reports.judge(now, local, 2, vote, report.clone()))
+    [start, start + CONFIRMATION_TIME]
+        .map(|now| reports.judge(now, local, M2, vote, report.clone()))
 }
 
 #[test]
@@ -196,7 +205,7 @@ fn restarts_and_rollbacks_cause_no_difference() {
 
 #[test]
 fn only_a_history_that_may_be_imported_stores_its_newest_proposers() {
-    let adds = |report: HistoryReport| chain::add_proposer(&mut report.applied.unwrap(), 1);
+    let adds = |report: HistoryReport| chain::add_proposer(&mut report.applied.unwrap(), M1);
     assert_eq!(
         [applied("|ab"), upgraded("|ab", 2)].map(adds),
         [false, true]
@@ -205,8 +214,8 @@ fn only_a_history_that_may_be_imported_stores_its_newest_proposers() {
     let mut history = chain::imported(position);
     let last = MAX_SWITCHED_MEMBERS as u64;
     for id in 0..=last {
-        assert!(chain::add_proposer(&mut history, id));
-        assert!(!chain::add_proposer(&mut history, id));
+        assert!(chain::add_proposer(&mut history, MemberId::new(id)));
+        assert!(!chain::add_proposer(&mut history, MemberId::new(id)));
     }
     let rows = [Some(chain::encode_earlier_runs(&history)), None];
     let stored = chain::decode(rows, Some(position));
@@ -244,7 +253,7 @@ fn leader_of(log: &str, members: &[u64]) -> HistoryReport {
 /// Returns member 1, which has a leader and the data that `report` describes.
 fn member_with_quorum(report: HistoryReport) -> Local {
     Local {
-        voters: report.members.clone(),
+        voters: report.members.iter().copied().map(MemberId::new).collect(),
         has_leader: true,
         report,
         ..member("")
@@ -331,7 +340,7 @@ fn a_quorum_that_was_shrunk_or_restored_on_purpose_does_not_stop() {
         })
     };
     let shrunk = Local {
-        removed: vec![5],
+        removed: vec![M5],
         ..member_with_quorum(leader_of("|a|x", &[1, 2, 3]))
     };
 
@@ -345,7 +354,7 @@ fn a_quorum_that_was_shrunk_or_restored_on_purpose_does_not_stop() {
 fn a_difference_is_remembered_until_a_state_is_replaced() {
     let (mut reports, vote) = (
         PeerReports::new(CONFIRMATION_TIME),
-        Vote::new_committed(1, 2),
+        Vote::new_committed(1, M2),
     );
     assert!(!reports.has_accepted(vote));
     let repaired = HistoryReport {
@@ -357,7 +366,7 @@ fn a_difference_is_remembered_until_a_state_is_replaced() {
         (applied("|axc"), false),
         (repaired, true),
     ] {
-        reports.judge(Instant::now(), &member("|ab"), 2, Some(vote), report);
+        reports.judge(Instant::now(), &member("|ab"), M2, Some(vote), report);
         assert_eq!(reports.has_accepted(vote), is_accepted);
     }
     reports.compare_again(&applied("|abd"));
@@ -367,7 +376,7 @@ fn a_difference_is_remembered_until_a_state_is_replaced() {
 #[test]
 fn a_leader_that_raft_could_not_have_elected_is_rejected_before_it_has_applied_anything() {
     let local = Local {
-        vote: Some(Vote::new_committed(2, 3)),
+        vote: Some(Vote::new_committed(2, M3)),
         ..member("|abc")
     };
     for (term, end_of_term_1, expected) in [
@@ -383,7 +392,7 @@ fn a_leader_that_raft_could_not_have_elected_is_rejected_before_it_has_applied_a
             ..applied("|a")
         };
         assert_eq!(
-            verdicts(&local, Some(Vote::new_committed(term, 2)), &report)[0],
+            verdicts(&local, Some(Vote::new_committed(term, M2)), &report)[0],
             expected
         );
     }
@@ -417,7 +426,7 @@ fn a_sole_voter_stops_for_its_grown_cluster_unless_an_administrator_has_separate
         }
     ));
     let forced = Local {
-        removed: vec![3],
+        removed: vec![M3],
         ..founder("|a|")
     };
     assert!(!stops(&forced, applied("|abc")));
@@ -453,22 +462,22 @@ fn an_upgraded_member_does_not_depose_a_quorum_that_has_begun_again() {
         report: upgraded("|abc|d", 6),
         ..member("|abc|d")
     };
-    let (vote, found) = (Some(Vote::new_committed(1, 2)), Difference::Term(1));
+    let (vote, found) = (Some(Vote::new_committed(1, M2)), Difference::Term(1));
     assert_eq!(
         verdicts(&local, vote, &leading("|x")),
         [Verdict::Reject(found), Verdict::Diverged(found)]
     );
     let mut reports = PeerReports::new(CONFIRMATION_TIME);
     let [_, without_quorum] = [leading("|a"), applied("|a")]
-        .map(|report| reports.judge(Instant::now(), &local, 2, vote, report));
+        .map(|report| reports.judge(Instant::now(), &local, M2, vote, report));
     assert_eq!(without_quorum, Verdict::Accept);
 }
 
 #[test]
 fn a_candidate_needs_what_any_member_of_this_history_has_applied() {
     let (mut reports, local) = (PeerReports::new(CONFIRMATION_TIME), member("|a"));
-    reports.judge(Instant::now(), &local, 2, None, applied("|abc"));
-    assert_eq!(reports.find_witness(&local, &applied("|ab")), Some(2));
+    reports.judge(Instant::now(), &local, M2, None, applied("|abc"));
+    assert_eq!(reports.find_witness(&local, &applied("|ab")), Some(M2));
     let complete = HistoryReport {
         unapplied_terms: vec![LogId { term: 1, index: 3 }],
         ..applied("|a")

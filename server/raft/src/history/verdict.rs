@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{Checkpoint, HistoryReport, LogId};
 
 use super::difference::{self, Difference, lacks, last_applied};
@@ -21,9 +22,9 @@ use crate::types::Vote;
 const MAX_REPORTS: usize = 64;
 
 /// The state of this member at the arrival of a report.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub(crate) struct Local {
-    pub(crate) id: u64,
+    pub(crate) id: MemberId,
     pub(crate) report: HistoryReport,
     /// The last vote in the member's log. It is `committed` if its candidate has won the term.
     pub(crate) vote: Option<Vote>,
@@ -32,9 +33,9 @@ pub(crate) struct Local {
     /// Whether the member has received nothing from any leader.
     pub(crate) is_blank: bool,
     pub(crate) has_leader: bool,
-    pub(crate) voters: Vec<u64>,
+    pub(crate) voters: Vec<MemberId>,
     /// The members that were removed from the cluster.
-    pub(crate) removed: Vec<u64>,
+    pub(crate) removed: Vec<MemberId>,
     /// Whether the member has applied the whole log that it had at its start.
     pub(crate) has_replayed: bool,
 }
@@ -59,7 +60,7 @@ pub(crate) enum Verdict {
 /// The last report of each other member.
 #[derive(Debug)]
 pub(crate) struct PeerReports {
-    peers: BTreeMap<u64, Peer>,
+    peers: BTreeMap<MemberId, Peer>,
     /// How long a leader with another history must keep its quorum before this member stops for it.
     /// A leader that has lost its quorum does not notice that at once.
     confirmation_time: Duration,
@@ -92,16 +93,17 @@ impl PeerReports {
         &mut self,
         now: Instant,
         local: &Local,
-        id: u64,
+        id: MemberId,
         vote: Option<Vote>,
         report: HistoryReport,
     ) -> Verdict {
-        if local.is_blank && report.started_members.contains(&local.id) {
+        if local.is_blank && report.started_members.contains(&local.id.get()) {
             return Verdict::Emptied;
         }
 
         if self.peers.len() >= MAX_REPORTS {
-            self.peers.retain(|id, _| local.report.members.contains(id));
+            self.peers
+                .retain(|id, _| local.report.members.contains(&id.get()));
         }
         let peer = self.peers.entry(id).or_default();
         if peer.local_state_id != local.report.state_id || peer.report.state_id != report.state_id {
@@ -172,20 +174,24 @@ impl PeerReports {
         peer.is_some_and(|peer| peer.vote == Some(vote) && peer.difference.is_none())
     }
 
-    pub(crate) fn differs_from(&self, id: u64) -> bool {
+    pub(crate) fn differs_from(&self, id: MemberId) -> bool {
         let peer = self.peers.get(&id);
         peer.is_some_and(|peer| peer.difference.is_some())
     }
 
     /// Returns a witness against a candidate: a member with this history, possibly this member
     /// itself, that has committed an entry which the candidate lacks.
-    pub(crate) fn find_witness(&self, local: &Local, candidate: &HistoryReport) -> Option<u64> {
+    pub(crate) fn find_witness(
+        &self,
+        local: &Local,
+        candidate: &HistoryReport,
+    ) -> Option<MemberId> {
         for (id, peer) in &self.peers {
             // A founder that was rolled back is its only voter, and commits entries by itself.
             // These prove nothing against a candidate with another history.
             let is_fork =
                 peer.report.voters == 1 && difference::find(candidate, &peer.report).is_some();
-            let has_same_history = local.report.members.contains(id)
+            let has_same_history = local.report.members.contains(&id.get())
                 && !is_fork
                 && peer.difference.is_none()
                 && difference::find(&local.report, &peer.report).is_none();
@@ -228,7 +234,7 @@ fn check_leader(local: &Local, vote: Vote, report: &HistoryReport) -> Option<Dif
 }
 
 /// If this member is the only voter, checks that the sender has nothing that this member lacks.
-fn check_sole_voter(local: &Local, id: u64, report: &HistoryReport) -> Option<Difference> {
+fn check_sole_voter(local: &Local, id: MemberId, report: &HistoryReport) -> Option<Difference> {
     if is_stranger(local, id, report) {
         return Some(Difference::Members);
     }
@@ -245,14 +251,14 @@ fn check_sole_voter(local: &Local, id: u64, report: &HistoryReport) -> Option<Di
 
 /// Returns whether the sender has data of this cluster, although this member is the only voter and
 /// has never added the sender.
-fn is_stranger(local: &Local, id: u64, report: &HistoryReport) -> bool {
-    let is_known = local.report.members.contains(&id) || local.removed.contains(&id);
+fn is_stranger(local: &Local, id: MemberId, report: &HistoryReport) -> bool {
+    let is_known = local.report.members.contains(&id.get()) || local.removed.contains(&id);
     local.voters == [local.id] && local.has_replayed && !is_known && report.origin.is_some()
 }
 
 /// Returns whether a sender with another history proves that this member, the only voter in its own
 /// data, has lost data.
-fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference) -> bool {
+fn is_outdated(local: &Local, id: MemberId, report: &HistoryReport, found: Difference) -> bool {
     let is_proof = is_stranger(local, id, report)
         || match found {
             Difference::Entries(_) => true,
@@ -262,26 +268,29 @@ fn is_outdated(local: &Local, id: u64, report: &HistoryReport, found: Difference
             _ => report.voters > 1,
         };
     local.voters == [local.id]
-        && report.members.contains(&local.id)
+        && report.members.contains(&local.id.get())
         && is_proof
         && !is_separated(local, id, report)
 }
 
 /// Returns whether an administrator has separated this member from the sender, by a restore or by
 /// removing members.
-fn is_separated(local: &Local, id: u64, report: &HistoryReport) -> bool {
+fn is_separated(local: &Local, id: MemberId, report: &HistoryReport) -> bool {
+    let members = report.members.iter().copied().map(MemberId::new);
     difference::is_restored_without(&local.report, report)
-        || (report.members.iter().chain([&id])).any(|id| local.removed.contains(id))
+        || members.chain([id]).any(|id| local.removed.contains(&id))
 }
 
 /// Returns whether this member's quorum has only gone back to an earlier stage of the sender's
 /// cluster: all members that have started here have also run there, and further members have run
 /// there, too. The sender can never find the same about this member.
-fn is_superseded(local: &Local, id: u64, report: &HistoryReport) -> bool {
+fn is_superseded(local: &Local, id: MemberId, report: &HistoryReport) -> bool {
     let own = &local.report.started_members;
     let others = &report.started_members;
-    let knows_all = others.contains(&local.id) && own.iter().all(|id| others.contains(id));
-    let knows_more = others.iter().any(|id| *id != local.id && !own.contains(id));
+    let knows_all = others.contains(&local.id.get()) && own.iter().all(|id| others.contains(id));
+    let knows_more = others
+        .iter()
+        .any(|id| *id != local.id.get() && !own.contains(id));
     if report.voters < 2 || !knows_all || !knows_more || is_separated(local, id, report) {
         return false;
     }
@@ -299,7 +308,7 @@ fn can_regain_quorum(local: &Local, report: &HistoryReport) -> bool {
     if local.voters.len() < 2 || difference::is_restored_without(report, &local.report) {
         return false;
     }
-    let is_on_this_side = |id: &&u64| **id == local.id || !report.members.contains(id);
+    let is_on_this_side = |id: &&MemberId| **id == local.id || !report.members.contains(&id.get());
     local.voters.iter().filter(is_on_this_side).count() > local.voters.len() / 2
 }
 
@@ -318,5 +327,5 @@ fn first_proposals(report: &HistoryReport) -> Vec<Checkpoint> {
 /// voter.
 fn leads_this_cluster(local: &Local, report: &HistoryReport) -> bool {
     let is_quorum = report.voters > 1 || !local.voters.contains(&local.id);
-    report.is_leader && is_quorum && report.members.contains(&local.id)
+    report.is_leader && is_quorum && report.members.contains(&local.id.get())
 }

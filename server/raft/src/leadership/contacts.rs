@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
+
 use crate::types::Vote;
 
 #[derive(Default)]
@@ -18,7 +20,7 @@ pub(super) struct Contacts {
     /// The last term that this member has led, to which `followers` belongs.
     term: u64,
     /// The time of the last response of each follower.
-    followers: BTreeMap<u64, Instant>,
+    followers: BTreeMap<MemberId, Instant>,
 }
 
 impl Contacts {
@@ -67,7 +69,7 @@ impl Contacts {
         self.leader.is_some()
     }
 
-    pub(super) fn record_follower(&mut self, term: u64, id: u64, time: Instant) {
+    pub(super) fn record_follower(&mut self, term: u64, id: MemberId, time: Instant) {
         if term > self.term {
             self.term = term;
             self.followers.clear();
@@ -86,7 +88,7 @@ impl Contacts {
 
     /// Returns the time since a follower last responded to this member as the leader of `term`, or
     /// the maximum duration if it never did.
-    pub(super) fn follower_age(&self, now: Instant, term: u64, id: u64) -> Duration {
+    pub(super) fn follower_age(&self, now: Instant, term: u64, id: MemberId) -> Duration {
         match self.followers.get(&id) {
             Some(last) if term == self.term => now - *last,
             Some(_) | None => Duration::MAX,

@@ -18,6 +18,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_proto::Severity;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -77,7 +78,7 @@ struct PreVote {
     deadline: Option<Instant>,
     /// Since when a quorum would vote for this member.
     agreed_at: Option<Instant>,
-    voters: BTreeMap<u64, Voter>,
+    voters: BTreeMap<MemberId, Voter>,
 }
 
 /// The state of the polls of another voter.
@@ -116,7 +117,7 @@ impl Elections {
     pub(super) fn record_answer(
         &mut self,
         now: Instant,
-        id: u64,
+        id: MemberId,
         asked: Instant,
         answer: Option<Answer>,
     ) -> bool {
@@ -296,7 +297,7 @@ impl PreVote {
         &self,
         options: &Options,
         observed: &Observation,
-        lost_leader: Option<u64>,
+        lost_leader: Option<MemberId>,
         is_starting: bool,
     ) -> Duration {
         let heartbeat = options.timeouts.heartbeat;

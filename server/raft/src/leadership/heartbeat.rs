@@ -48,17 +48,21 @@ pub(crate) fn accept_heartbeat(
 
 #[cfg(test)]
 mod tests {
+    use metastore_member_id::MemberId;
     use openraft::EntryPayload;
 
     use super::*;
     use crate::types::{Entry, log_id};
+
+    const M2: MemberId = MemberId::new(2);
+    const M3: MemberId = MemberId::new(3);
 
     /// Returns the decision on a heartbeat of member 2 in term 5 to its follower, after `change`.
     fn decide(
         change: impl FnOnce(&mut AppendEntriesRequest<TypeConfig>, &mut FollowerLog),
     ) -> Acceptance {
         let mut request = AppendEntriesRequest {
-            vote: Vote::new_committed(5, 2),
+            vote: Vote::new_committed(5, M2),
             prev_log_id: Some(log_id(5, 10)),
             entries: Vec::new(),
             leader_commit: Some(log_id(5, 12)),
@@ -77,12 +81,12 @@ mod tests {
         assert_eq!(decide(|_, _| ()), Acceptance::Accepted);
         for vote in [
             None,
-            Some(Vote::new_committed(4, 2)),
-            Some(Vote::new(5, 2)),
-            Some(Vote::new(5, 3)),
-            Some(Vote::new(6, 2)),
-            Some(Vote::new(6, 3)),
-            Some(Vote::new_committed(6, 3)),
+            Some(Vote::new_committed(4, M2)),
+            Some(Vote::new(5, M2)),
+            Some(Vote::new(5, M3)),
+            Some(Vote::new(6, M2)),
+            Some(Vote::new(6, M3)),
+            Some(Vote::new_committed(6, M3)),
         ] {
             assert_eq!(
                 decide(|_, log| log.vote = vote),

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_proto::Severity;
 use openraft::metrics::RaftServerMetrics;
 
@@ -44,12 +45,12 @@ impl Observation {
 /// The part of openraft's state that changes only with elections and memberships.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RaftView {
-    pub(crate) member_id: u64,
+    pub(crate) member_id: MemberId,
     /// The last durable vote, which is a term together with a candidate. It is `committed` once
     /// that candidate has won the term.
     pub(crate) vote: Vote,
     /// The member that has won the term of `vote`, however long ago.
-    pub(crate) leader: Option<u64>,
+    pub(crate) leader: Option<MemberId>,
     pub(crate) membership: Arc<StoredMembership>,
     pub(crate) committed_membership: Arc<StoredMembership>,
 }
@@ -57,10 +58,10 @@ pub(crate) struct RaftView {
 impl RaftView {
     pub(crate) fn new(metrics: &RaftServerMetrics<TypeConfig>) -> Self {
         let vote = metrics.vote;
-        let has_won = |id: &u64| vote.committed && vote.leader_id.voted_for == *id;
+        let has_won = |id: &MemberId| vote.committed && vote.leader_id.voted_for == *id;
         // A removed leader keeps its vote for itself when it steps down, so the vote alone does not
         // show that this member leads.
-        let is_in_office = |id: &u64| *id != metrics.id || metrics.state.is_leader();
+        let is_in_office = |id: &MemberId| *id != metrics.id || metrics.state.is_leader();
         Self {
             member_id: metrics.id,
             vote,
@@ -95,7 +96,7 @@ impl RaftView {
 
     /// Returns whether the members for which `agrees` returns true are a quorum. During a change of
     /// the membership, openraft can have two sets of voters, and then both need a majority.
-    pub(crate) fn is_quorum(&self, agrees: impl Fn(u64) -> bool) -> bool {
+    pub(crate) fn is_quorum(&self, agrees: impl Fn(MemberId) -> bool) -> bool {
         let mut configs = self.membership.get_joint_config().iter();
         configs.all(|voters| voters.iter().filter(|id| agrees(**id)).count() > voters.len() / 2)
     }

@@ -6,15 +6,17 @@
 
 use std::time::Instant;
 
+use metastore_member_id::MemberId;
+
 use crate::leadership::Event;
 use crate::replica::Replica;
 
 /// Handles the end of a connection with member `from`. If that member leads and its process has
 /// exited, the leader counts as lost.
-pub(crate) async fn connection_ended(replica: &Replica, from: u64) {
+pub(crate) async fn connection_ended(replica: &Replica, from: MemberId) {
     let vote = replica.vote();
     let ended_at = Instant::now();
-    if replica.shared.leadership().leader != from || from == replica.shared.member_id {
+    if replica.shared.leadership().leader != Some(from) || from == replica.shared.member_id {
         return;
     }
 
@@ -28,7 +30,7 @@ pub(crate) async fn connection_ended(replica: &Replica, from: u64) {
 /// Returns whether the process of a leader has exited: it can be reached neither over a new
 /// connection nor over an open one, or the process at its address does not lead. A timeout
 /// proves nothing.
-async fn has_process_exited(replica: &Replica, leader: u64) -> bool {
+async fn has_process_exited(replica: &Replica, leader: MemberId) -> bool {
     let membership = replica.membership();
     let Some(node) = membership.get_node(&leader) else {
         return false;

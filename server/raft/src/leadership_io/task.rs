@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::VoteRequest;
 use openraft::{Instant as _, LogIdOptionExt};
@@ -38,7 +39,7 @@ async fn run(replica: Arc<Replica>, mut view: RaftView) {
     }
 
     shared.sole_member.clear();
-    shared.set_leadership(0, 0);
+    shared.set_leadership(None, 0);
 }
 
 /// Runs one tick, and returns the state of raft that it has seen.
@@ -143,9 +144,9 @@ async fn execute(replica: &Arc<Replica>, action: Action, now: Instant) {
     }
 }
 
-fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
+fn publish(replica: &Replica, leader: Option<MemberId>, term: u64, now: Instant) {
     let id = replica.shared.member_id;
-    if leader == id && !replica.is_leader() {
+    if leader == Some(id) && !replica.is_leader() {
         replica.set_elected_at(now);
         tracing::info!("{id:x} became leader at term {term}");
     }
@@ -153,7 +154,7 @@ fn publish(replica: &Replica, leader: u64, term: u64, now: Instant) {
 }
 
 /// Asks a voter whether it has a leader and where its log ends, and records the answer.
-async fn poll(replica: Arc<Replica>, id: u64, asked: Instant) {
+async fn poll(replica: Arc<Replica>, id: MemberId, asked: Instant) {
     // The logs may still grow by entries that the leader has sent. This member's last log id is
     // read first, so the comparison never favours this member. It is better that two members wait
     // for each other than that both campaign at the same time.

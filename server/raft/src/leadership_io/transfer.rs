@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
+
 use crate::leadership::Event;
 use crate::replica::{PeerView, Replica};
 
@@ -12,7 +14,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Transfers leadership to the voter with the longest log, of those for which `is_candidate`
 /// returns true. Resolves when the attempt has ended, or at once if this member does not lead or no
 /// other member can.
-pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn(u64) -> bool) {
+pub(crate) async fn transfer_leadership(
+    replica: &Replica,
+    is_candidate: impl Fn(MemberId) -> bool,
+) {
     while replica.is_leader() {
         let can_lead = |id| is_candidate(id) && replica.is_reachable(id);
         match replica.most_up_to_date_voter(can_lead) {
@@ -25,8 +30,8 @@ pub(crate) async fn transfer_leadership(replica: &Replica, is_candidate: impl Fn
 
 /// Transfers leadership to `target` if this member leads. Resolves when `target` leads; the caller
 /// limits the time.
-pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
-    while replica.shared.leadership().leader != target {
+pub(crate) async fn transfer_leadership_to(replica: &Replica, target: MemberId) {
+    while replica.shared.leadership().leader != Some(target) {
         let votes = replica.other_voters().contains(&target);
         // This is false if entries do not reach the target, or if the target has given up an
         // earlier leadership because its own entries did not get through.
@@ -36,7 +41,7 @@ pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
             let attempt = async {
                 wait_for_transfer(replica, target).await;
                 let mut leadership = replica.shared.watch_leadership();
-                let _ = leadership.wait_for(|now| now.leader == target).await;
+                let _ = leadership.wait_for(|now| now.leader == Some(target)).await;
             };
             // A failed attempt costs an election. As with etcd, a client's request times out before
             // the next one.
@@ -48,7 +53,7 @@ pub(crate) async fn transfer_leadership_to(replica: &Replica, target: u64) {
 
 /// Requests a transfer, and resolves when a later term has a leader. That is this member again if
 /// the transfer has failed.
-async fn wait_for_transfer(replica: &Replica, target: u64) {
+async fn wait_for_transfer(replica: &Replica, target: MemberId) {
     let local_id = replica.shared.member_id;
     let since = Instant::now();
     let local_member_id = format!("{local_id:x}");
@@ -62,10 +67,12 @@ async fn wait_for_transfer(replica: &Replica, target: u64) {
     let mut leadership = replica.shared.watch_leadership();
     let term = leadership.borrow().term;
     replica.shared.record(Event::TransferRequested(target));
-    let elected = leadership.wait_for(|now| now.leader != 0 && now.term > term);
-    let leader = elected.await.map_or(local_id, |now| now.leader);
+    let elected = leadership.wait_for(|now| now.leader.is_some() && now.term > term);
+    let leader = elected.await.ok().and_then(|now| now.leader);
 
-    if leader != local_id {
+    if let Some(leader) = leader
+        && leader != local_id
+    {
         tracing::info!(
             local_member_id,
             old_leader_member_id = local_member_id,
@@ -83,8 +90,8 @@ fn has_pending_promotion(replica: &Replica) -> bool {
     let voters = replica.other_voters();
     let local_id = replica.shared.member_id;
     members.iter().any(|member| {
-        let is_pending =
-            !member.is_learner && member.id != local_id && !voters.contains(&member.id);
-        is_pending && replica.has_caught_up(member.id)
+        let id = MemberId::new(member.id);
+        let is_pending = !member.is_learner && id != local_id && !voters.contains(&id);
+        is_pending && replica.has_caught_up(id)
     })
 }

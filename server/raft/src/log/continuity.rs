@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::Checkpoint;
 use metastore_state_machine::{LogPosition, StateMachine};
 use metastore_wal::LogSummary;
@@ -88,7 +89,7 @@ fn last_proposal(machine: &StateMachine) -> Option<(u64, Checkpoint)> {
 }
 
 /// Returns the only voter in the encoded membership of a state, if there is exactly one.
-pub(crate) fn sole_voter(membership: Option<&[u8]>) -> Option<u64> {
+pub(crate) fn sole_voter(membership: Option<&[u8]>) -> Option<MemberId> {
     let membership = stored_membership_of(membership).ok()?;
     let mut voters = membership.voter_ids();
     let first = voters.next()?;
@@ -100,7 +101,6 @@ pub(crate) fn sole_voter(membership: Option<&[u8]>) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use metastore_member_id::MemberId;
     use metastore_wal::{Position, Vote};
 
     use super::*;

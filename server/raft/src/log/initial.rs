@@ -30,7 +30,9 @@ const ENTRIES_PER_APPEND: usize = 64;
 ///
 /// # Errors
 /// There are no members.
-pub fn encode_initial_membership(members: &BTreeMap<u64, PeerNode>) -> Result<Vec<u8>, String> {
+pub fn encode_initial_membership(
+    members: &BTreeMap<MemberId, PeerNode>,
+) -> Result<Vec<u8>, String> {
     let voters = members.keys().copied().collect();
     encode_membership_at(INITIAL_LOG_POSITION, voters, members)
 }
@@ -47,10 +49,10 @@ pub fn encode_initial_membership(members: &BTreeMap<u64, PeerNode>) -> Result<Ve
 /// There are no members, or a voter is not a member.
 pub fn encode_continued_membership(
     position: LogPosition,
-    voters: BTreeSet<u64>,
-    members: BTreeMap<u64, PeerNode>,
+    voters: BTreeSet<MemberId>,
+    members: BTreeMap<MemberId, PeerNode>,
 ) -> Result<Vec<u8>, String> {
-    let duplicate_urls = |(id, node): (u64, PeerNode)| {
+    let duplicate_urls = |(id, node): (MemberId, PeerNode)| {
         let peer_urls = [&*node.peer_urls, &*node.peer_urls].concat().into();
         (id, PeerNode { peer_urls, ..node })
     };
@@ -65,8 +67,8 @@ pub fn encode_imported_history(position: LogPosition) -> Vec<u8> {
 
 fn encode_membership_at(
     position: LogPosition,
-    voters: BTreeSet<u64>,
-    members: &BTreeMap<u64, PeerNode>,
+    voters: BTreeSet<MemberId>,
+    members: &BTreeMap<MemberId, PeerNode>,
 ) -> Result<Vec<u8>, String> {
     let membership =
         Membership::new(vec![voters], members.clone()).map_err(|error| error.to_string())?;
@@ -80,7 +82,7 @@ fn encode_membership_at(
 ///
 /// # Errors
 /// As for [`Wal::open`].
-pub fn create_initial_log(directory: PathBuf, vote_for: u64) -> Result<(), wal::Error> {
+pub fn create_initial_log(directory: PathBuf, vote_for: MemberId) -> Result<(), wal::Error> {
     let log = ContinuedLog {
         applied: INITIAL_LOG_POSITION,
         term: INITIAL_LOG_POSITION.term,
@@ -100,7 +102,7 @@ pub struct ContinuedLog {
     pub term: u64,
     /// The member that has got this member's vote in `term`. An id that no member has prevents a
     /// vote in that term.
-    pub vote_for: u64,
+    pub vote_for: MemberId,
     /// The last entry that is known to be committed, if it is after `applied`.
     pub committed: Option<LogPosition>,
     /// The entries after `applied`, without gaps, each with its command if it has one.
@@ -129,7 +131,7 @@ pub fn create_log(directory: PathBuf, log: ContinuedLog) -> Result<(), wal::Erro
 
     let vote = Vote {
         term: log.term,
-        member: MemberId::from_optional(log.vote_for),
+        member: MemberId::from_optional(log.vote_for.get()),
         granted: false,
     };
     // The log is written in order, so everything is durable when the vote is.
@@ -167,7 +169,7 @@ mod tests {
     #[test]
     fn the_log_starts_after_the_state() {
         let directory = tempfile::tempdir().expect("a directory");
-        create_initial_log(directory.path().to_owned(), 7).expect("started");
+        create_initial_log(directory.path().to_owned(), MemberId::new(7)).expect("started");
         let log: Wal<LogEntry> =
             Wal::open(wal::Options::new(directory.path().to_owned())).expect("opened again");
         let log_summary = log.log_summary();
@@ -188,7 +190,7 @@ mod tests {
         let log = ContinuedLog {
             applied: at(2, 7),
             term: 6,
-            vote_for: 5,
+            vote_for: MemberId::new(5),
             committed: Some(at(3, 9)),
             entries: entries.collect(),
         };

@@ -241,7 +241,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = wal::Vote {
             term: vote.leader_id.term,
-            member: MemberId::from_optional(vote.leader_id.voted_for),
+            member: MemberId::from_optional(vote.leader_id.voted_for.get()),
             granted: vote.committed,
         };
 
@@ -446,7 +446,8 @@ fn log_id(position: Position) -> LogId {
 }
 
 fn raft_vote(vote: wal::Vote) -> Vote {
-    let candidate = MemberId::to_optional(vote.member);
+    // openraft has no vote without a candidate, so it gets the id 0, which no member has.
+    let candidate = vote.member.unwrap_or(MemberId::new(0));
     if vote.granted {
         Vote::new_committed(vote.term, candidate)
     } else {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::LogProgressRequest;
 use tokio::time::Instant;
 
@@ -15,7 +16,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// Returns a member's progress like [`Replica::local_progress`], but only after a quorum has
 /// confirmed that this member still leads. A replaced leader may have entries that no other member
 /// has.
-pub(crate) async fn confirmed_progress(replica: &Replica, member: u64) -> Option<LogProgress> {
+pub(crate) async fn confirmed_progress(replica: &Replica, member: MemberId) -> Option<LogProgress> {
     let progress = replica.local_progress(member)?;
     // Only the confirmation by a quorum is needed, and not the index.
     read_index(replica).await?;
@@ -26,7 +27,7 @@ pub(crate) async fn confirmed_progress(replica: &Replica, member: u64) -> Option
 /// timeout.
 pub(crate) async fn progress_from_leader(
     replica: &Replica,
-    member: u64,
+    member: MemberId,
 ) -> Result<LogProgress, ReadError> {
     let deadline = Instant::now() + replica.timeouts.request_timeout;
     while Instant::now() < deadline {
@@ -44,9 +45,11 @@ pub(crate) async fn progress_from_leader(
     Err(ReadError::Timeout)
 }
 
-async fn request_progress(replica: &Replica, member_id: u64) -> Option<LogProgress> {
-    let mut links = replica.links(replica.shared.leadership().leader)?;
-    let request = links.calls.log_progress(LogProgressRequest { member_id });
+async fn request_progress(replica: &Replica, member_id: MemberId) -> Option<LogProgress> {
+    let mut links = replica.leader_links(replica.shared.leadership().leader)?;
+    let request = links.calls.log_progress(LogProgressRequest {
+        member_id: member_id.get(),
+    });
     let limit = replica.timeouts.request_timeout;
     let response = tokio::time::timeout(limit, request).await.ok()?.ok()?;
     let response = response.into_inner();

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::HelloResponse;
 use tokio::time::Instant;
 
@@ -28,7 +29,7 @@ const UNREACHABLE_TIMEOUT_TWO_VOTERS: Duration = Duration::from_secs(300);
 
 /// Waits until raft no longer counts the vote of the removed member `id`. Returns false if `id` is
 /// this member, and all others are unreachable.
-pub(crate) async fn wait_vote_removed(replica: &Replica, id: u64) -> bool {
+pub(crate) async fn wait_vote_removed(replica: &Replica, id: MemberId) -> bool {
     if id != replica.shared.member_id {
         while replica.may_vote(id) {
             tokio::time::sleep(MEMBERSHIP_POLL_INTERVAL).await;
@@ -43,14 +44,14 @@ pub(crate) async fn wait_vote_removed(replica: &Replica, id: u64) -> bool {
     };
     // The timeout is computed again for each round, because another voter can be removed meanwhile.
     let timeout = || {
-        let voters: Vec<u64> = replica.membership().voter_ids().collect();
+        let voters: Vec<MemberId> = replica.membership().voter_ids().collect();
         unreachable_timeout(&voters, id)
     };
     is_removal_confirmed(query_members, timeout).await
 }
 
 /// Returns how long the member `local_id` waits while no other member responds.
-fn unreachable_timeout(voters: &[u64], local_id: u64) -> Duration {
+fn unreachable_timeout(voters: &[MemberId], local_id: MemberId) -> Duration {
     if voters.len() == 2 && voters.contains(&local_id) {
         UNREACHABLE_TIMEOUT_TWO_VOTERS
     } else {
@@ -88,6 +89,10 @@ pub(crate) fn confirms_removal(response: &HelloResponse) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const M1: MemberId = MemberId::new(1);
+    const M2: MemberId = MemberId::new(2);
+    const M3: MemberId = MemberId::new(3);
 
     fn response(asker_removed: bool, asker_votes: bool) -> HelloResponse {
         HelloResponse {
@@ -130,7 +135,7 @@ mod tests {
     /// Without the removed member's vote, the other one could not remove it from the voters.
     #[tokio::test(start_paused = true)]
     async fn a_removed_member_of_two_waits_for_a_restart_of_the_other_host() {
-        let (timeout, restart) = (unreachable_timeout(&[1, 2], 2), Duration::from_secs(240));
+        let (timeout, restart) = (unreachable_timeout(&[M1, M2], M2), Duration::from_secs(240));
         let (is_confirmed, took) = confirm_removal(restart, timeout).await;
         assert!(is_confirmed);
         assert!(took >= restart + UNREACHABLE_TIMEOUT, "{took:?}");
@@ -146,8 +151,8 @@ mod tests {
 
     #[test]
     fn only_a_voter_of_two_waits_longer() {
-        for voters in [&[1, 2, 3][..], &[1, 3], &[2]] {
-            let timeout = unreachable_timeout(voters, 2);
+        for voters in [&[M1, M2, M3][..], &[M1, M3], &[M2]] {
+            let timeout = unreachable_timeout(voters, M2);
             assert_eq!(timeout, UNREACHABLE_TIMEOUT, "{voters:?}");
         }
     }

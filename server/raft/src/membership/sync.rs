@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_state_machine::Members;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
@@ -38,11 +39,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 struct AllCaughtUp;
 
 impl PeerView for AllCaughtUp {
-    fn has_caught_up(&self, _: u64) -> bool {
+    fn has_caught_up(&self, _: MemberId) -> bool {
         true
     }
 
-    fn is_reachable(&self, _: u64) -> bool {
+    fn is_reachable(&self, _: MemberId) -> bool {
         true
     }
 }
@@ -51,7 +52,7 @@ impl PeerView for AllCaughtUp {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum MembershipStep {
     /// Updates the peer URLs of these members.
-    UpdateNodes(BTreeMap<u64, PeerNode>),
+    UpdateNodes(BTreeMap<MemberId, PeerNode>),
     /// Replaces the voters and learners.
     ChangeVoters(Membership),
     /// Transfers leadership, because this member was removed.
@@ -132,7 +133,7 @@ async fn take_step(replica: &Replica) {
         }
         MembershipStep::TransferLeadership => {
             let members = replica.shared.members();
-            let transfer = transfer_leadership(replica, |id| members.get(id).is_some());
+            let transfer = transfer_leadership(replica, |id| members.get(id.get()).is_some());
             let _ = tokio::time::timeout(replica.timeouts.max_election_time, transfer).await;
             return;
         }
@@ -182,7 +183,7 @@ fn current_step(replica: &Replica, peers: &impl PeerView) -> Option<MembershipSt
 fn next_step(
     members: &Members,
     now: &Membership,
-    leader: u64,
+    leader: MemberId,
     peers: &impl PeerView,
 ) -> Option<MembershipStep> {
     if members.is_empty() {
@@ -194,11 +195,13 @@ fn next_step(
         return Some(MembershipStep::UpdateNodes(updated));
     }
 
-    let mut voters: BTreeSet<u64> = now.voter_ids().collect();
-    let removed = |id: &u64| members.get(*id).is_none() && *id != leader;
-    let lost = |id: &u64| removed(id) && !peers.is_reachable(*id);
-    let promoted = |id: &u64| {
-        let votes = members.get(*id).is_some_and(|member| !member.is_learner);
+    let mut voters: BTreeSet<MemberId> = now.voter_ids().collect();
+    let removed = |id: &MemberId| members.get(id.get()).is_none() && *id != leader;
+    let lost = |id: &MemberId| removed(id) && !peers.is_reachable(*id);
+    let promoted = |id: &MemberId| {
+        let votes = members
+            .get(id.get())
+            .is_some_and(|member| !member.is_learner);
         // One more voter does not enlarge the quorum of an even number of voters.
         let costs_nothing = voters.len().is_multiple_of(2) && peers.is_reachable(*id);
         votes && !voters.contains(id) && (costs_nothing || peers.has_caught_up(*id))
@@ -219,8 +222,8 @@ fn next_step(
     }
 
     // Only the leader's own removal can be left, which needs another leader first.
-    let can_lead = |id: &u64| *id != leader && members.get(*id).is_some();
-    let is_removed = members.get(leader).is_none();
+    let can_lead = |id: &MemberId| *id != leader && members.get(id.get()).is_some();
+    let is_removed = members.get(leader.get()).is_none();
     if is_removed && voters.iter().any(can_lead) {
         return Some(MembershipStep::TransferLeadership);
     }
@@ -228,10 +231,10 @@ fn next_step(
 }
 
 /// Returns the nodes of raft whose peer URLs differ from those in the table, with the new URLs.
-fn changed_nodes(members: &Members, now: &Membership) -> BTreeMap<u64, PeerNode> {
+fn changed_nodes(members: &Members, now: &Membership) -> BTreeMap<MemberId, PeerNode> {
     let mut changed = BTreeMap::new();
     for (id, node) in now.nodes() {
-        if let Some(member) = members.get(*id)
+        if let Some(member) = members.get(id.get())
             && *member.peer_urls != *node.peer_urls
         {
             let updated = PeerNode {
@@ -246,12 +249,18 @@ fn changed_nodes(members: &Members, now: &Membership) -> BTreeMap<u64, PeerNode>
 
 /// Returns all members that take part in raft: those in the table, and those that still have a
 /// vote.
-fn nodes(members: &Members, now: &Membership, voters: &BTreeSet<u64>) -> BTreeMap<u64, PeerNode> {
+fn nodes(
+    members: &Members,
+    now: &Membership,
+    voters: &BTreeSet<MemberId>,
+) -> BTreeMap<MemberId, PeerNode> {
     let current = now.nodes().map(|(id, node)| (*id, node.clone()));
-    let is_needed = |(id, _): &(u64, PeerNode)| members.get(*id).is_some() || voters.contains(id);
-    let mut nodes: BTreeMap<u64, PeerNode> = current.filter(is_needed).collect();
+    let is_needed =
+        |(id, _): &(MemberId, PeerNode)| members.get(id.get()).is_some() || voters.contains(id);
+    let mut nodes: BTreeMap<MemberId, PeerNode> = current.filter(is_needed).collect();
     for member in members.iter() {
-        nodes.entry(member.id).or_insert_with(|| PeerNode {
+        let id = MemberId::new(member.id);
+        nodes.entry(id).or_insert_with(|| PeerNode {
             name: member.name.as_str().into(),
             peer_urls: member.peer_urls.as_slice().into(),
         });
@@ -267,16 +276,19 @@ mod tests {
     use crate::log::initial::{INITIAL_LOG_POSITION, encode_continued_membership};
     use crate::types::decode_stored_membership;
 
+    const M1: MemberId = MemberId::new(1);
+    const M2: MemberId = MemberId::new(2);
+
     /// The members that respond, and those of them that have caught up.
     struct TestPeers(&'static [u64], &'static [u64]);
 
     impl PeerView for TestPeers {
-        fn has_caught_up(&self, id: u64) -> bool {
-            self.1.contains(&id)
+        fn has_caught_up(&self, id: MemberId) -> bool {
+            self.1.contains(&id.get())
         }
 
-        fn is_reachable(&self, id: u64) -> bool {
-            self.0.contains(&id)
+        fn is_reachable(&self, id: MemberId) -> bool {
+            self.0.contains(&id.get())
         }
     }
 
@@ -305,8 +317,9 @@ mod tests {
 
     fn raft(voters: &[u64], learners: &[u64]) -> Membership {
         let ids = voters.iter().chain(learners);
-        let nodes: BTreeMap<_, _> = ids.map(|id| (*id, node(*id))).collect();
-        Membership::new(vec![voters.iter().copied().collect()], nodes).expect("a membership")
+        let nodes: BTreeMap<_, _> = ids.map(|id| (MemberId::new(*id), node(*id))).collect();
+        let voters = voters.iter().copied().map(MemberId::new).collect();
+        Membership::new(vec![voters], nodes).expect("a membership")
     }
 
     const NO_PEERS: TestPeers = TestPeers(&[], &[]);
@@ -317,7 +330,7 @@ mod tests {
 
     /// Member 1 leads.
     fn step(members: &Members, now: &Membership, peers: &TestPeers) -> Option<MembershipStep> {
-        next_step(members, now, 1, peers)
+        next_step(members, now, M1, peers)
     }
 
     #[test]
@@ -371,14 +384,14 @@ mod tests {
         let mut member = table(&[1], &[]).get(1).expect("a member").clone();
         member.peer_urls = urls(9);
         let members = std::iter::once(member).collect();
-        let expected = Some(MembershipStep::UpdateNodes([(1, node(9))].into()));
+        let expected = Some(MembershipStep::UpdateNodes([(M1, node(9))].into()));
         assert_eq!(step(&members, &raft(&[1], &[]), &NO_PEERS), expected);
     }
 
     #[test]
     fn the_membership_of_a_continued_log_is_written_to_the_log_first() {
-        let voters = BTreeSet::from([1, 2]);
-        let nodes = BTreeMap::from([(1, node(1)), (2, node(2))]);
+        let voters = BTreeSet::from([M1, M2]);
+        let nodes = BTreeMap::from([(M1, node(1)), (M2, node(2))]);
         let bytes = encode_continued_membership(INITIAL_LOG_POSITION, voters, nodes);
         let stored = decode_stored_membership(&bytes.expect("encoded")).expect("decoded");
         // Member 2 has been removed by an entry after the state.
@@ -388,7 +401,7 @@ mod tests {
         else {
             panic!("the URLs must be replaced first")
         };
-        assert_eq!(*nodes[&1].peer_urls, *urls(1));
+        assert_eq!(*nodes[&M1].peer_urls, *urls(1));
     }
 
     #[test]
@@ -399,7 +412,7 @@ mod tests {
         let mut in_sync = 0;
         for members in tables.as_flattened() {
             for now in memberships.as_flattened() {
-                if next_step(members, now, 1, &AllCaughtUp).is_some() {
+                if next_step(members, now, M1, &AllCaughtUp).is_some() {
                     continue;
                 }
                 in_sync += 1;

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use futures::StreamExt;
 use futures::future::maybe_done;
 use futures::stream::FuturesUnordered;
+use metastore_member_id::MemberId;
 use metastore_peer::{Kind, Sender};
 use metastore_proto::peerpb::{
     HelloRequest, HelloResponse, Original, Process, ReadIndexRequest, ReadIndexResponse,
@@ -76,7 +77,7 @@ pub(crate) async fn admit(replica: &Arc<Replica>, sender: Sender) -> Result<(), 
 }
 
 /// Records the process that has answered a regular Hello call to `member`.
-pub(crate) fn record_responder(replica: &Arc<Replica>, member: u64, response: &HelloResponse) {
+pub(crate) fn record_responder(replica: &Arc<Replica>, member: MemberId, response: &HelloResponse) {
     let process = response.process.clone().unwrap_or_default();
     if process.is_stopping {
         return;
@@ -230,7 +231,7 @@ fn reject(replica: &Replica, sender: Sender, original: &Original) -> Status {
 
 /// Calls a member's URLs over new connections, because open ones may lead to a dead process.
 /// The request tells the process about its stand-in, so an older copy stops before it answers.
-async fn call_registered(replica: &Replica, member: u64) -> Answer {
+async fn call_registered(replica: &Replica, member: MemberId) -> Answer {
     let peer_urls = replica.registered_urls(member).unwrap_or_default();
     let request = HelloRequest {
         stand_in: replica.admissions.stand_in(member),
@@ -259,7 +260,7 @@ async fn call_registered(replica: &Replica, member: u64) -> Answer {
 /// Calls all URLs at the same time, and returns the first response that comes from `member`.
 async fn first_response(
     replica: &Replica,
-    member: u64,
+    member: MemberId,
     urls: &[String],
     request: HelloRequest,
 ) -> Option<HelloResponse> {
@@ -273,7 +274,7 @@ async fn first_response(
     while let Some(result) = calls.next().await {
         let Ok(response) = result else { continue };
         let response = response.into_inner();
-        if response.cluster_id == replica.peers.cluster_id() && response.member_id == member {
+        if response.cluster_id == replica.peers.cluster_id() && response.member_id == member.get() {
             return Some(response);
         }
     }

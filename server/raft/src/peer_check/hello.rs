@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse, HistoryReport};
 
 use super::history::{RESTORE_ADVICE, check_report, is_restored_without};
@@ -27,7 +28,7 @@ pub(crate) fn hello_request(replica: &Replica) -> HelloRequest {
 /// Sends a Hello request to another member. Returns none if that member does not respond in
 /// time, or has another history. The exception is a member that has removed this one by
 /// `--force-new-cluster`: its response is returned despite its other history.
-pub(crate) async fn call_hello(replica: &Replica, id: u64) -> Option<HelloResponse> {
+pub(crate) async fn call_hello(replica: &Replica, id: MemberId) -> Option<HelloResponse> {
     let mut links = replica.links(id)?;
     let request = hello_request(replica);
     let call = tokio::time::timeout(replica.timeouts.call_timeout, links.calls.hello(request));
@@ -45,7 +46,7 @@ pub(crate) async fn call_hello(replica: &Replica, id: u64) -> Option<HelloRespon
 pub(crate) async fn find_voters(
     replica: &Replica,
     filter: impl Fn(&HelloResponse) -> bool,
-) -> BTreeSet<u64> {
+) -> BTreeSet<MemberId> {
     let voters = replica.other_voters();
     let responses = join_all(voters.iter().map(|id| call_hello(replica, *id))).await;
 
@@ -60,7 +61,7 @@ pub(crate) async fn find_voters(
 
 /// Checks another member's response to a Hello request. This stops this member if the response
 /// proves that its data is not that of the cluster.
-pub(crate) fn check_hello(replica: &Replica, id: u64, response: &HelloResponse) -> Checked {
+pub(crate) fn check_hello(replica: &Replica, id: MemberId, response: &HelloResponse) -> Checked {
     if replica.is_newly_restored() {
         if response.asker_known {
             let reason = format!(
@@ -93,10 +94,10 @@ fn report_of_earlier_version(replica: &Replica, response: &HelloResponse) -> His
         ..HistoryReport::default()
     };
     if response.asker_known || response.asker_votes {
-        report.members.push(replica.shared.member_id);
+        report.members.push(replica.shared.member_id.get());
     }
     if response.asker_known {
-        report.started_members.push(replica.shared.member_id);
+        report.started_members.push(replica.shared.member_id.get());
     }
     report
 }
@@ -122,13 +123,13 @@ pub(crate) fn is_removed_by(replica: &Replica, response: &HelloResponse) -> bool
 
 /// Returns whether this member was newly restored, and does not know yet whether member `id`
 /// has known it before. A Hello request finds out.
-pub(crate) fn needs_hello(replica: &Replica, id: u64) -> bool {
+pub(crate) fn needs_hello(replica: &Replica, id: MemberId) -> bool {
     replica.is_newly_restored() && !replica.history.restore.is_cleared(id)
 }
 
 /// Returns whether this member may follow member `id`, or vote for it. Asks that member if
 /// necessary.
-pub(crate) async fn may_follow(replica: &Replica, id: u64) -> bool {
+pub(crate) async fn may_follow(replica: &Replica, id: MemberId) -> bool {
     if needs_hello(replica, id) {
         call_hello(replica, id).await;
     }

@@ -10,6 +10,7 @@
 
 use std::time::Instant;
 
+use metastore_member_id::MemberId;
 use metastore_proto::exit::{ALREADY_BOOTSTRAPPED, DIFFERS_FROM_QUORUM, WRONGLY_ALONE};
 use metastore_proto::peerpb::HistoryReport;
 use openraft::raft::AppendEntriesRequest;
@@ -72,7 +73,7 @@ pub(crate) fn check_leader(replica: &Replica, vote: Vote, evidence: Evidence) ->
 }
 
 /// Checks the sender of a vote request.
-pub(crate) fn check_candidate(replica: &Replica, id: u64, evidence: Evidence) -> Checked {
+pub(crate) fn check_candidate(replica: &Replica, id: MemberId, evidence: Evidence) -> Checked {
     replica.history.check_running()?;
     match evidence {
         Evidence::Report(report) => {
@@ -188,7 +189,7 @@ pub(crate) fn check_entries(
     // This member stops only if it follows no other leader, and the sender has committed the
     // entry.
     let known_leader = replica.shared.leadership().leader;
-    let has_other_leader = known_leader != 0 && known_leader != leader;
+    let has_other_leader = known_leader.is_some_and(|known| known != leader);
     if has_other_leader || request.leader_commit < Some(other) {
         return Err(fact);
     }
@@ -202,8 +203,8 @@ pub(crate) fn check_entries(
 /// it can tell. A member without a leader must agree with all other members.
 pub(crate) fn has_history_of_cluster(replica: &Replica) -> bool {
     let compared = match replica.shared.leadership().leader {
-        0 => replica.other_members(),
-        leader => vec![leader],
+        None => replica.other_members(),
+        Some(leader) => vec![leader],
     };
     let own = replica.recorder.report();
     let mut reports = replica.history.reports.lock();
@@ -216,7 +217,7 @@ pub(crate) fn has_history_of_cluster(replica: &Replica) -> bool {
 /// a leader.
 pub(crate) fn check_report(
     replica: &Replica,
-    id: u64,
+    id: MemberId,
     vote: Option<Vote>,
     report: HistoryReport,
 ) -> Checked {
@@ -277,11 +278,11 @@ pub(crate) fn check_report(
 /// Checks a leader or a candidate whose version sends no report. Usually only the origins can be
 /// compared. But if this member has always been alone, the call itself shows that the sender lists
 /// it as a member of another group of voters. That is judged like a report.
-fn check_earlier_version(replica: &Replica, id: u64, origin: Option<u64>) -> Checked {
+fn check_earlier_version(replica: &Replica, id: MemberId, origin: Option<u64>) -> Checked {
     if replica.has_always_been_alone() {
         let report = HistoryReport {
             origin: origin.or(Some(0)),
-            members: vec![id, replica.shared.member_id],
+            members: vec![id.get(), replica.shared.member_id.get()],
             ..HistoryReport::default()
         };
         check_report(replica, id, None, report)
@@ -319,7 +320,12 @@ fn describe_local(replica: &Replica) -> Local {
         is_blank: applied == 0 && replica.log.length() <= 1,
         has_leader: !replica.is_without_leader(),
         voters: replica.membership().voter_ids().collect(),
-        removed: replica.shared.members().removed().collect(),
+        removed: replica
+            .shared
+            .members()
+            .removed()
+            .map(MemberId::new)
+            .collect(),
         has_replayed: applied >= replica.history.initial_length,
     }
 }

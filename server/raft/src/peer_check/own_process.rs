@@ -1,6 +1,7 @@
 //! Describes this process to other members, and stops it if another process has the better claim to
 //! its member id. That happens when a data directory was copied, and both copies run.
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{HelloRequest, HistoryReport, Original, Process};
 use prost::Message;
 use tonic::Status;
@@ -44,7 +45,7 @@ pub(crate) fn describe_process(replica: &Replica) -> Process {
 /// Checks the stand-in that `witness`, a member with the same history, has accepted as this
 /// member. If the stand-in has had entries which this process lacks, this process runs on an
 /// older copy, and stops for good.
-pub(crate) fn check_stand_in(replica: &Replica, witness: u64, stand_in: &Process) -> Checked {
+pub(crate) fn check_stand_in(replica: &Replica, witness: MemberId, stand_in: &Process) -> Checked {
     if stand_in.id == replica.peers.process_id() {
         return Ok(());
     }
@@ -130,7 +131,7 @@ pub(super) fn check_original(replica: &Replica, original: &Original) {
 /// Logs the caller if it is another process with the ids of this one.
 pub(crate) fn report_calling_twin(replica: &Replica, request: &HelloRequest) {
     let has_same_ids = request.cluster_id == replica.peers.cluster_id()
-        && request.member_id == replica.shared.member_id;
+        && request.member_id == replica.shared.member_id.get();
     if let Some(process) = &request.process
         && has_same_ids
         && process.id != replica.peers.process_id()

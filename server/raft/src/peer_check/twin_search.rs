@@ -189,7 +189,7 @@ impl TwinSearch {
         }
 
         let mut members = response.members.into_iter();
-        let own = members.find(|member| member.id == replica.shared.member_id)?;
+        let own = members.find(|member| member.id == replica.shared.member_id.get())?;
         Some(own.peer_urls)
     }
 
@@ -197,7 +197,7 @@ impl TwinSearch {
     /// client URLs just before it serves, and a restore removes them.
     fn has_served(&self) -> bool {
         let shared = &self.replica.shared;
-        shared.members().has_published(shared.member_id)
+        shared.members().has_published(shared.member_id.get())
     }
 
     fn is_this_process(&self, found: &Found) -> bool {
@@ -240,7 +240,7 @@ impl TwinSearch {
         let response = call.await.ok()?.ok()?.into_inner();
 
         if response.cluster_id != self.replica.peers.cluster_id()
-            || response.member_id != self.replica.shared.member_id
+            || response.member_id != self.replica.shared.member_id.get()
         {
             return None;
         }

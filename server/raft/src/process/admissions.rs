@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use metastore_member_id::MemberId;
 use metastore_peer::Sender;
 use metastore_proto::peerpb::Process;
 use parking_lot::Mutex;
@@ -16,12 +17,12 @@ use super::table::ProcessTable;
 pub(crate) struct Admissions {
     table: watch::Sender<ProcessTable>,
     /// One lock for each member, which is held during a call of that member's URLs.
-    turns: Mutex<BTreeMap<u64, Arc<tokio::sync::Mutex<()>>>>,
+    turns: Mutex<BTreeMap<MemberId, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl Admissions {
     /// Returns the process that counts as a member although it has not answered at its URLs.
-    pub(crate) fn stand_in(&self, member: u64) -> Option<Process> {
+    pub(crate) fn stand_in(&self, member: MemberId) -> Option<Process> {
         self.table.borrow().stand_in(member).cloned()
     }
 
@@ -33,7 +34,7 @@ impl Admissions {
     }
 
     /// Returns the id of the process that currently counts as `member`.
-    pub(crate) fn holder(&self, member: u64) -> Option<u64> {
+    pub(crate) fn holder(&self, member: MemberId) -> Option<u64> {
         self.table.borrow().holder(member)
     }
 
@@ -43,7 +44,7 @@ impl Admissions {
 
     /// Records the process that has answered at the member's registered peer URLs. The connections
     /// of any other process with that member's id are then closed.
-    pub(crate) fn register(&self, member: u64, process: u64) {
+    pub(crate) fn register(&self, member: MemberId, process: u64) {
         self.table
             .send_if_modified(|table| table.register(member, process));
     }
@@ -60,12 +61,12 @@ impl Admissions {
     }
 
     /// Returns the lock that a task must hold while it calls the URLs of `member`.
-    pub(crate) fn turn(&self, member: u64) -> Arc<tokio::sync::Mutex<()>> {
+    pub(crate) fn turn(&self, member: MemberId) -> Arc<tokio::sync::Mutex<()>> {
         self.turns.lock().entry(member).or_default().clone()
     }
 
     /// Forgets all members except `members`.
-    pub(crate) fn retain(&self, members: &[u64]) {
+    pub(crate) fn retain(&self, members: &[MemberId]) {
         self.turns.lock().retain(|id, _| members.contains(id));
         self.change(|table| table.retain(members));
     }

@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_peer::Sender;
 use metastore_proto::peerpb::Process;
 
@@ -17,9 +18,9 @@ const WARNING_DELAY: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(crate) struct ProcessTable {
-    members: BTreeMap<u64, Holder>,
+    members: BTreeMap<MemberId, Holder>,
     /// The last process that was rejected under each member's id.
-    rejected: BTreeMap<u64, u64>,
+    rejected: BTreeMap<MemberId, u64>,
 }
 
 /// The process that counts as a member.
@@ -37,7 +38,7 @@ enum Holder {
 
 impl ProcessTable {
     /// Returns the process that counts as a member.
-    pub(crate) fn holder(&self, member: u64) -> Option<u64> {
+    pub(crate) fn holder(&self, member: MemberId) -> Option<u64> {
         match self.members.get(&member)? {
             Holder::Registered { process } => Some(*process),
             Holder::StandIn { process, .. } => Some(process.id),
@@ -53,7 +54,7 @@ impl ProcessTable {
         }
     }
 
-    pub(crate) fn stand_in(&self, member: u64) -> Option<&Process> {
+    pub(crate) fn stand_in(&self, member: MemberId) -> Option<&Process> {
         match self.members.get(&member)? {
             Holder::Registered { .. } => None,
             Holder::StandIn { process, .. } => Some(process),
@@ -62,7 +63,7 @@ impl ProcessTable {
 
     /// Records the process that has answered at the member's URLs. Returns whether that has changed
     /// the table.
-    pub(crate) fn register(&mut self, member: u64, process: u64) -> bool {
+    pub(crate) fn register(&mut self, member: MemberId, process: u64) -> bool {
         if self.holder(member) == Some(process) && self.stand_in(member).is_none() {
             return false;
         }
@@ -133,7 +134,7 @@ impl ProcessTable {
     }
 
     /// Forgets all members except `members`.
-    pub(crate) fn retain(&mut self, members: &[u64]) {
+    pub(crate) fn retain(&mut self, members: &[MemberId]) {
         self.members.retain(|id, _| members.contains(id));
         self.rejected.retain(|id, _| members.contains(id));
     }
@@ -160,7 +161,7 @@ mod tests {
 
     use super::*;
 
-    const MEMBER: u64 = 2;
+    const MEMBER: MemberId = MemberId::new(2);
 
     fn sender(process: u64) -> Sender {
         Sender {
@@ -193,7 +194,7 @@ mod tests {
         assert!(table.is_replaced(sender(10)));
         assert_eq!(table.stand_in(MEMBER), None);
 
-        table.retain(&[3]);
+        table.retain(&[MemberId::new(3)]);
         assert_eq!(table.holder(MEMBER), None);
     }
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_peer::{CallError, FutureSet, Kind, MAX_MESSAGE_BYTES};
 use metastore_proto::commandpb::Entry;
 use metastore_proto::peerpb::{ProposeRequest, ProposeResponse, propose_response};
@@ -108,7 +109,7 @@ impl ProposalSender {
                 let leadership = self.replica.shared.leadership();
                 // The published term can be over already: while raft waits for a sync, this member
                 // can apply entries of a term that raft has not published yet.
-                if leadership.leader == 0 || self.replica.shared.is_settled(leadership.term) {
+                if leadership.leader.is_none() || self.replica.shared.is_settled(leadership.term) {
                     break;
                 }
                 let Some(batch) = self.queue.take_batch(MAX_ENTRY_COST) else {
@@ -163,7 +164,7 @@ impl ProposalSender {
         self.sequence += 1;
         let entry = Entry {
             format: ENTRY_FORMAT,
-            origin: self.replica.shared.member_id,
+            origin: self.replica.shared.member_id.get(),
             sequence: self.sequence,
             commands: batch.commands,
         };
@@ -200,13 +201,13 @@ async fn follow_leadership(queue: Arc<Queue>, replica: Arc<Replica>) {
     let mut leadership = replica.shared.watch_leadership();
     while !replica.shared.is_stopped() {
         let now = *leadership.borrow_and_update();
-        let own_term = if now.leader == replica.shared.member_id {
+        let own_term = if now.leader == Some(replica.shared.member_id) {
             Some(now.term)
         } else {
             None
         };
         queue.drop_other_terms(own_term);
-        if now.leader != 0 {
+        if now.leader.is_some() {
             queue.wake();
         }
         if leadership.changed().await.is_err() {
@@ -255,7 +256,7 @@ impl Attempt {
             waiters.fail(sequence, ProposeError::NoSpace);
             return None;
         }
-        let is_leader = leadership.leader == replica.shared.member_id;
+        let is_leader = leadership.leader == Some(replica.shared.member_id);
         if self
             .decided_in
             .is_some_and(|term| !is_leader || term != leadership.term)
@@ -360,7 +361,7 @@ impl Attempt {
     async fn forward_once(&self) -> AttemptResult {
         use propose_response::Result as Answer;
         let Leadership { leader, term, .. } = self.leadership;
-        let Some(links) = self.replica.links(leader) else {
+        let Some(links) = self.replica.leader_links(leader) else {
             return AttemptResult::NotAppended;
         };
         let request = ProposeRequest {
@@ -408,18 +409,18 @@ fn timeout_error(replica: &Replica, since: Instant) -> ProposeError {
 
     let waited = since.elapsed();
     let local_id = replica.shared.member_id;
-    let is_connected = |id: u64| id == local_id || replica.peers.active_for(id) > Some(waited);
+    let is_connected = |id: MemberId| id == local_id || replica.peers.active_for(id) > Some(waited);
     let is_connected = match replica.shared.leadership().leader {
-        0 => None,
-        leader if leader == local_id => {
+        None => None,
+        Some(leader) if leader == local_id => {
             let members = replica.shared.members();
             let connected = members
                 .iter()
-                .filter(|member| is_connected(member.id))
+                .filter(|member| is_connected(MemberId::new(member.id)))
                 .count();
             Some(connected > members.len() / 2)
         }
-        leader => Some(is_connected(leader)),
+        Some(leader) => Some(is_connected(leader)),
     };
 
     let elected = replica.elected_at().map(|at| at.elapsed());

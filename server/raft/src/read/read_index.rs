@@ -5,6 +5,7 @@
 
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use metastore_peer::Kind;
 use metastore_proto::peerpb::{ReadIndexRequest, ReadIndexResponse};
 use openraft::raft::ReadPolicy;
@@ -48,11 +49,11 @@ async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, Re
         let leader = replica.shared.leadership().leader;
         let since = Instant::now();
         let index = match leader {
-            0 => None,
-            id if id == replica.shared.member_id => read_index_until(replica, deadline).await,
-            id => {
+            None => None,
+            Some(id) if id == replica.shared.member_id => read_index_until(replica, deadline).await,
+            Some(id) => {
                 let request = read_index_from_leader(replica, id);
-                replica.ask_leader(id, deadline, request).await
+                replica.ask_leader(leader, deadline, request).await
             }
         };
 
@@ -69,13 +70,13 @@ async fn find_read_index(replica: &Replica, deadline: Instant) -> Result<u64, Re
         if Instant::now() >= deadline {
             group_metrics.report_read_index_timeout(replica.timeouts.request_timeout);
             return Err(match replica.shared.leadership().leader {
-                0 => ReadError::NoLeader,
-                _ => ReadError::Timeout,
+                None => ReadError::NoLeader,
+                Some(_) => ReadError::Timeout,
             });
         }
 
         // As in etcd, a round counts as failed only once.
-        if leader != 0 && !has_failed {
+        if leader.is_some() && !has_failed {
             has_failed = true;
             group_metrics.failed_read_indexes.inc();
         }
@@ -94,11 +95,11 @@ async fn read_index_until(replica: &Replica, deadline: Instant) -> Option<u64> {
     let request = replica.raft.get_read_log_id(ReadPolicy::ReadIndex);
     let request = async { Some(request.await.ok()?.0.log_id().index) };
     replica
-        .ask_leader(replica.shared.member_id, deadline, request)
+        .ask_leader(Some(replica.shared.member_id), deadline, request)
         .await
 }
 
-async fn read_index_from_leader(replica: &Replica, leader: u64) -> Option<u64> {
+async fn read_index_from_leader(replica: &Replica, leader: MemberId) -> Option<u64> {
     let control = replica.links(leader)?.control;
     let request = ReadIndexRequest::default();
     let response: ReadIndexResponse = control.call(Kind::ReadIndex, &request).await.ok()?;

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_peer::Kind;
 use metastore_proto::peerpb::{self, ReadIndexRequest, ReadIndexResponse};
 use openraft::async_runtime::WatchReceiver;
@@ -99,8 +100,10 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
         return false;
     }
 
-    let mut peers: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
-    peers.extend(replica.shared.members().iter().map(|member| member.id));
+    let mut peers: BTreeSet<MemberId> = membership.nodes().map(|(id, _)| *id).collect();
+    for member in replica.shared.members().iter() {
+        peers.insert(MemberId::new(member.id));
+    }
     peers.remove(&replica.shared.member_id);
     let visible = join_all(peers.into_iter().map(|id| visible_state_of(replica, id))).await;
 
@@ -113,7 +116,7 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
 }
 
 /// Returns what the clients of another member can see; none if it does not report it.
-async fn visible_state_of(replica: &Replica, id: u64) -> Option<peerpb::VisibleState> {
+async fn visible_state_of(replica: &Replica, id: MemberId) -> Option<peerpb::VisibleState> {
     let control = replica.links(id)?.control;
     let request = ReadIndexRequest {
         visible: true,

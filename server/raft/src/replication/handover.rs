@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use metastore_member_id::MemberId;
 use tokio::task::JoinSet;
 
 use super::progress::Answer;
@@ -40,7 +41,12 @@ impl Handovers {
     /// Gives up the leadership because of the blocked `paths`, each of which is a sender and a
     /// receiver. If `successor` lacks entries, the transfer ends in an election among the others,
     /// in which this member goes last.
-    pub(super) fn begin(&mut self, replica: &Arc<Replica>, successor: u64, paths: BTreeSet<Path>) {
+    pub(super) fn begin(
+        &mut self,
+        replica: &Arc<Replica>,
+        successor: MemberId,
+        paths: BTreeSet<Path>,
+    ) {
         tracing::warn!(
             member = format_args!("{successor:x}"),
             "this leader exchanges entries with no quorum; transferring leadership; it is not ready \
@@ -107,7 +113,7 @@ async fn can_reach_quorum(replica: &Replica) -> bool {
     let mut connected = BTreeSet::from([view.member_id]);
     for id in report::ping(replica, &other_followers(replica), Ping::Large).await {
         let is_reached_back = match report::ask(replica, id, &[view.member_id]).await {
-            Answer::Report(report) => report.reached.contains(&view.member_id),
+            Answer::Report(report) => report.reached.contains(&view.member_id.get()),
             // A member of an earlier version cannot ping back, so one direction has to suffice.
             Answer::Unsupported => true,
             Answer::Missing => false,
@@ -123,7 +129,7 @@ async fn can_reach_quorum(replica: &Replica) -> bool {
 /// Returns the voters to ping, which are all others except the leader. On the way to the leader, a
 /// lost ping would hold up the acknowledgements of entries, and a lost proposal would hold up the
 /// ping.
-fn other_followers(replica: &Replica) -> Vec<u64> {
+fn other_followers(replica: &Replica) -> Vec<MemberId> {
     let leader = replica.view().leader;
     let mut voters = replica.other_voters();
     voters.retain(|id| Some(*id) != leader);

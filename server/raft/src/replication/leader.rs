@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 
 use super::handover::Handovers;
 use super::progress::{Answer, Followers, healthy_groups};
@@ -112,7 +113,7 @@ impl LeaderCheck {
 }
 
 /// Publishes the followers that entries do not reach, and logs the changes.
-fn publish(replica: &Replica, blocked: &BTreeSet<u64>) {
+fn publish(replica: &Replica, blocked: &BTreeSet<MemberId>) {
     let published = &replica.shared.replication.blocked_followers;
     let previous = std::mem::replace(&mut *published.lock(), blocked.clone());
     for id in blocked.difference(&previous) {
@@ -131,7 +132,7 @@ fn publish(replica: &Replica, blocked: &BTreeSet<u64>) {
 }
 
 /// Returns a voter whose large messages reach a healthy quorum that does not need this member.
-async fn find_successor(replica: &Replica) -> Option<u64> {
+async fn find_successor(replica: &Replica) -> Option<MemberId> {
     let voters = replica.other_voters();
     let questions = voters.iter().map(|id| report::ask(replica, *id, &voters));
     let mut reports = BTreeMap::new();

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::ReplicationReport;
 
 /// The result of asking a follower about its progress.
@@ -22,7 +23,7 @@ pub(super) struct Followers {
     timeout: Duration,
     /// The length of the leader's log at the previous check.
     log_length: u64,
-    followers: BTreeMap<u64, Follower>,
+    followers: BTreeMap<MemberId, Follower>,
 }
 
 #[derive(Default)]
@@ -49,8 +50,8 @@ impl Followers {
     pub(super) fn find_stalled(
         &mut self,
         log_length: u64,
-        acknowledged: &BTreeMap<u64, u64>,
-    ) -> Vec<u64> {
+        acknowledged: &BTreeMap<MemberId, u64>,
+    ) -> Vec<MemberId> {
         let expected = std::mem::replace(&mut self.log_length, log_length);
         self.followers.retain(|id, _| acknowledged.contains_key(id));
 
@@ -70,7 +71,7 @@ impl Followers {
     }
 
     /// Records the answer of a stalled follower. `elapsed` is the time since the previous check.
-    pub(super) fn record(&mut self, id: u64, answer: &Answer, elapsed: Duration) {
+    pub(super) fn record(&mut self, id: MemberId, answer: &Answer, elapsed: Duration) {
         let Some(follower) = self.followers.get_mut(&id) else {
             return;
         };
@@ -104,7 +105,7 @@ impl Followers {
     }
 
     /// Returns the followers that respond, but receive no entries.
-    pub(super) fn blocked(&self) -> BTreeSet<u64> {
+    pub(super) fn blocked(&self) -> BTreeSet<MemberId> {
         let followers = self.followers.iter();
         let blocked = followers.filter(|(_, follower)| follower.stalled_for >= self.timeout);
         blocked.map(|(id, _)| *id).collect()
@@ -112,7 +113,7 @@ impl Followers {
 
     /// Returns whether a member may still acknowledge the entries. That is always true for the
     /// leader.
-    pub(super) fn can_acknowledge(&self, id: u64) -> bool {
+    pub(super) fn can_acknowledge(&self, id: MemberId) -> bool {
         self.followers.get(&id).is_none_or(|follower| {
             follower.stalled_for < self.timeout && follower.unanswered_for < self.timeout
         })
@@ -122,11 +123,12 @@ impl Followers {
 /// Returns each voter that could lead, with its group: the voter itself, and the others that could
 /// lead and that its large pings have reached.
 pub(super) fn healthy_groups(
-    reports: &BTreeMap<u64, ReplicationReport>,
-) -> BTreeMap<u64, BTreeSet<u64>> {
-    let can_lead = |id: &u64| reports.get(id).is_some_and(|report| report.can_lead);
-    let group = |(id, report): (&u64, &ReplicationReport)| {
-        let members = report.reached.iter().copied().chain([*id]);
+    reports: &BTreeMap<MemberId, ReplicationReport>,
+) -> BTreeMap<MemberId, BTreeSet<MemberId>> {
+    let can_lead = |id: &MemberId| reports.get(id).is_some_and(|report| report.can_lead);
+    let group = |(id, report): (&MemberId, &ReplicationReport)| {
+        let reached = report.reached.iter().copied().map(MemberId::new);
+        let members = reached.chain([*id]);
         (*id, members.filter(can_lead).collect())
     };
     let candidates = reports.iter().filter(|(id, _)| can_lead(id));
@@ -137,7 +139,7 @@ pub(super) fn healthy_groups(
 mod tests {
     use super::*;
 
-    const ID: u64 = 2;
+    const ID: MemberId = MemberId::new(2);
     const SECOND: Duration = Duration::from_secs(1);
 
     fn report(arrivals: u64) -> ReplicationReport {
@@ -174,7 +176,7 @@ mod tests {
         let (followers, blocked) = run(14, |_| 90, arrivals);
         assert_eq!(blocked, [6, 7, 8, 14]);
         assert!(!followers.can_acknowledge(ID));
-        assert!(followers.can_acknowledge(1), "the leader");
+        assert!(followers.can_acknowledge(MemberId::new(1)), "the leader");
     }
 
     #[test]
@@ -224,12 +226,13 @@ mod tests {
             reached: reached.to_vec(),
             ..report(0)
         };
+        let [m2, m3, m4] = [2, 3, 4].map(MemberId::new);
         let reports = BTreeMap::from([
-            (2, voter(true, &[3, 4, 5])),
-            (3, voter(true, &[])),
-            (4, voter(false, &[2, 3])),
+            (m2, voter(true, &[3, 4, 5])),
+            (m3, voter(true, &[])),
+            (m4, voter(false, &[2, 3])),
         ]);
-        let expected = [(2, BTreeSet::from([2, 3])), (3, BTreeSet::from([3]))];
+        let expected = [(m2, BTreeSet::from([m2, m3])), (m3, BTreeSet::from([m3]))];
         assert_eq!(healthy_groups(&reports), BTreeMap::from(expected));
     }
 }

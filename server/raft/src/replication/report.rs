@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_peer::{FrameClient, Kind};
 use metastore_proto::Severity;
 use metastore_proto::peerpb::{
@@ -34,7 +35,7 @@ pub(super) enum Ping {
 /// Returns this member's response to a query of its leader, or of a former one.
 pub(crate) async fn respond(replica: &Replica, query: ReplicationQuery) -> ReplicationReport {
     let mut probed = replica.other_voters();
-    probed.retain(|id| query.probed.contains(id));
+    probed.retain(|id| query.probed.contains(&id.get()));
     let reached = ping(replica, &probed, Ping::Large).await;
 
     let syncs = replica.log.metrics();
@@ -47,12 +48,12 @@ pub(crate) async fn respond(replica: &Replica, query: ReplicationQuery) -> Repli
         arrivals: arrivals(replica),
         waits_for_disk: is_waiting_for_disk(replica),
         can_lead,
-        reached: reached.into_iter().collect(),
+        reached: reached.into_iter().map(MemberId::get).collect(),
     }
 }
 
 /// Asks a follower for its report. The follower first sends large pings to the voters in `probed`.
-pub(super) async fn ask(replica: &Replica, id: u64, probed: &[u64]) -> Answer {
+pub(super) async fn ask(replica: &Replica, id: MemberId, probed: &[MemberId]) -> Answer {
     let Some(links) = replica.links(id) else {
         return Answer::Missing;
     };
@@ -67,7 +68,7 @@ pub(super) async fn ask(replica: &Replica, id: u64, probed: &[u64]) -> Answer {
         visible: true,
         asks_process: false,
         replication: Some(ReplicationQuery {
-            probed: probed.to_vec(),
+            probed: probed.iter().map(|id| id.get()).collect(),
         }),
     };
 
@@ -83,7 +84,11 @@ pub(super) async fn ask(replica: &Replica, id: u64, probed: &[u64]) -> Answer {
 }
 
 /// Returns those of the members that respond to a ping.
-pub(super) async fn ping(replica: &Replica, members: &[u64], size: Ping) -> BTreeSet<u64> {
+pub(super) async fn ping(
+    replica: &Replica,
+    members: &[MemberId],
+    size: Ping,
+) -> BTreeSet<MemberId> {
     let limit = ping_timeout(replica, size);
     let pings = members.iter().map(async |id| {
         let links = replica.links(*id)?;

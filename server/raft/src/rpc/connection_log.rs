@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use metastore_member_id::MemberId;
 use metastore_peer::{NewConnection, Opener, Purpose};
 
 /// What a round of Hello calls has shown about this member.
@@ -33,7 +34,7 @@ impl ConnectionLog {
     }
 
     /// Logs the connections for which the result of a round proves that this process is a member.
-    pub(super) fn flush(&mut self, local_id: u64, standing: Standing) {
+    pub(super) fn flush(&mut self, local_id: MemberId, standing: Standing) {
         for connection in self.take_confirmed(standing) {
             log_established(local_id, connection);
         }
@@ -53,7 +54,7 @@ impl ConnectionLog {
 
 /// Logs etcd's line. In etcd the member that opens a stream is its reader
 /// (`server/etcdserver/api/rafthttp/stream.go`).
-fn log_established(local_id: u64, connection: NewConnection) {
+fn log_established(local_id: MemberId, connection: NewConnection) {
     let stream_type = match connection.purpose {
         Purpose::Control => "stream Message",
         Purpose::Log => "stream MsgApp v2",
@@ -74,7 +75,7 @@ mod tests {
     #[test]
     fn a_connection_is_logged_once_and_only_by_a_member() {
         let [opened, accepted] = [Opener::Local, Opener::Remote].map(|opener| NewConnection {
-            member: 2,
+            member: MemberId::new(2),
             purpose: Purpose::Log,
             opener,
         });

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_mvcc::Store;
 use metastore_peer::Sender;
 use metastore_proto::peerpb;
@@ -53,7 +54,7 @@ impl PeerService {
     /// Checks the history and the process that the sender of a Hello request reports, and the
     /// stand-in that it has accepted for this member.
     fn check_caller(&self, sender: Option<Sender>, request: peerpb::HelloRequest) {
-        let id = request.member_id;
+        let id = MemberId::new(request.member_id);
         let Some(report) = request.history else {
             return;
         };
@@ -94,7 +95,7 @@ impl Peer for PeerService {
             self.admit(sender).await?;
         }
 
-        let peer_id = request.member_id;
+        let peer_id = MemberId::new(request.member_id);
         self.prober.peer_contacted(&request);
         report_calling_twin(&self.replica, &request);
         self.check_caller(sender, request);
@@ -108,7 +109,7 @@ impl Peer for PeerService {
 
         Ok(Response::new(peerpb::HelloResponse {
             cluster_id: self.replica.peers.cluster_id(),
-            member_id: self.replica.shared.member_id,
+            member_id: self.replica.shared.member_id.get(),
             initialized,
             engine: self.identity.engine().to_owned(),
             version: self.identity.version().to_owned(),
@@ -116,7 +117,7 @@ impl Peer for PeerService {
             knows_leader: !self.replica.is_without_leader(),
             damage: self.replica.shared.damage.severity() as u32,
             has_room: !self.replica.disk_space.is_full(),
-            asker_removed: self.replica.shared.members().is_removed(peer_id),
+            asker_removed: self.replica.shared.members().is_removed(peer_id.get()),
             asker_votes: self.replica.may_vote(peer_id),
             last: last.map(wire::log_id),
             origin: history.origin,
@@ -196,7 +197,7 @@ impl Peer for PeerService {
         let request = request.into_inner();
         let last = request.last.map(wire::from_log_id);
         let from = wire::from_vote(request.from)?;
-        let message = TransferLeaderRequest::new(from, request.to, last);
+        let message = TransferLeaderRequest::new(from, MemberId::new(request.to), last);
         let result = self.replica.raft.handle_transfer_leader(message).await;
         let result = result.map_err(|error| Status::unavailable(error.to_string()))?;
         Ok(Response::new(peerpb::TransferLeaderResponse {
@@ -291,7 +292,7 @@ impl Peer for PeerService {
         &self,
         request: Request<peerpb::LogProgressRequest>,
     ) -> Result<Response<peerpb::LogProgressResponse>, Status> {
-        let member = request.into_inner().member_id;
+        let member = MemberId::new(request.into_inner().member_id);
         let progress = confirmed_progress(&self.replica, member).await;
         Ok(Response::new(peerpb::LogProgressResponse {
             leader: progress.is_some(),

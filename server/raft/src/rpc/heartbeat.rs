@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
+use metastore_member_id::MemberId;
 use metastore_peer::{CallError, FrameClient, Kind};
 use metastore_proto::peerpb::{AppendRequest, AppendResponse, append_response};
 use openraft::raft::{AppendEntriesRequest, AppendResult};
@@ -29,7 +30,7 @@ pub(crate) struct HeartbeatSender {
 }
 
 struct HeartbeatLink {
-    target: u64,
+    target: MemberId,
     control: FrameClient,
     shared: Arc<SharedState>,
     timeouts: Timeouts,
@@ -37,7 +38,7 @@ struct HeartbeatLink {
 
 impl HeartbeatSender {
     pub(crate) fn new(
-        target: u64,
+        target: MemberId,
         control: FrameClient,
         shared: Arc<SharedState>,
         timeouts: Timeouts,

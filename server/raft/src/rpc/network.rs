@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use metastore_member_id::MemberId;
 use metastore_peer::{CallError, Malformed, PeerLinks, Peers};
 use metastore_proto::peerpb::{self, refusal::Reason};
 use openraft::anyerror::AnyError;
@@ -67,7 +68,7 @@ impl NetworkFactory {
         }
     }
 
-    fn network(&self, target: u64, node: &PeerNode) -> PeerNetwork {
+    fn network(&self, target: MemberId, node: &PeerNode) -> PeerNetwork {
         let links = self.peers.links(target, &node.peer_urls);
         PeerNetwork {
             target,
@@ -87,11 +88,11 @@ impl NetworkFactory {
 impl RaftNetworkFactory<C> for NetworkFactory {
     type Network = PeerNetwork;
 
-    async fn new_client(&mut self, target: u64, node: &PeerNode) -> PeerNetwork {
+    async fn new_client(&mut self, target: MemberId, node: &PeerNode) -> PeerNetwork {
         self.network(target, node)
     }
 
-    async fn new_heartbeat_client(&mut self, target: u64, node: &PeerNode) -> PeerNetwork {
+    async fn new_heartbeat_client(&mut self, target: MemberId, node: &PeerNode) -> PeerNetwork {
         let network = self.network(target, node);
         let control = network.links.control.clone();
         let shared = self.shared.clone();
@@ -103,7 +104,7 @@ impl RaftNetworkFactory<C> for NetworkFactory {
 }
 
 pub(crate) struct PeerNetwork {
-    target: u64,
+    target: MemberId,
     /// Set only on the network that sends heartbeats.
     heartbeats: Option<HeartbeatSender>,
     /// Whether the last heartbeat has succeeded. Until one has, each heartbeat carries this
@@ -329,7 +330,7 @@ impl NetTransferLeader<C> for PeerNetwork {
     ) -> Result<TransferLeaderResponse<C>, RPCError<C>> {
         let message = peerpb::TransferLeaderRequest {
             from: Some(wire::vote(request.from_leader())),
-            to: *request.to_node_id(),
+            to: request.to_node_id().get(),
             last: request.last_log_id().copied().map(wire::log_id),
         };
         match tokio::time::timeout(option.hard_ttl(), self.links.calls.transfer_leader(message))

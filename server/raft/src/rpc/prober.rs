@@ -10,6 +10,7 @@ use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_proto::Severity;
 use metastore_proto::peerpb::{HelloRequest, HelloResponse};
 use parking_lot::Mutex;
@@ -37,13 +38,13 @@ pub(crate) struct PeerProber {
     pub(crate) levels: LevelTracker,
     /// The last error that was logged for each member that does not belong to this cluster, so that
     /// each is logged once.
-    logged_errors: Mutex<HashMap<u64, String>>,
+    logged_errors: Mutex<HashMap<MemberId, String>>,
     /// Notified when a member that did not respond before has called this one.
     appeared: Notify,
     /// Whether each member responded to its last call. Only changes are logged.
-    active: Mutex<HashMap<u64, bool>>,
+    active: Mutex<HashMap<MemberId, bool>>,
     /// The members that responded to their last call, and had no damage that needs a replacement.
-    intact: Mutex<HashSet<u64>>,
+    intact: Mutex<HashSet<MemberId>>,
     /// Lets [`Self::report_other_cluster`] log only once.
     other_cluster: Once,
     start: Instant,
@@ -71,7 +72,7 @@ impl PeerProber {
     /// Records a call from another member. If that member did not respond before, it is called back
     /// immediately, so that both members become active at the same time.
     pub(crate) fn peer_contacted(&self, request: &HelloRequest) {
-        let id = request.member_id;
+        let id = MemberId::new(request.member_id);
         let is_member = self.replica.other_members().contains(&id);
         // A removed member continues to call for a while.
         if !is_member || request.cluster_id != self.replica.peers.cluster_id() {
@@ -83,7 +84,7 @@ impl PeerProber {
         }
     }
 
-    pub(crate) fn was_intact(&self, id: u64) -> bool {
+    pub(crate) fn was_intact(&self, id: MemberId) -> bool {
         self.intact.lock().contains(&id)
     }
 
@@ -131,7 +132,7 @@ impl PeerProber {
 
     /// Calls a member, records the result, and returns whether that member knows of a removal of
     /// this one.
-    async fn call(&self, id: u64) -> Standing {
+    async fn call(&self, id: MemberId) -> Standing {
         let Some(mut links) = self.replica.links(id) else {
             return Standing::Unknown;
         };
@@ -196,7 +197,7 @@ impl PeerProber {
     /// Marks this member as removed, as member `id` has reported. The removal is accepted even if
     /// `id` was started with `--force-new-cluster` and lacks entries of this member. As in etcd,
     /// that ends the old cluster, because otherwise both would accept writes.
-    fn accept_removal(&self, id: u64, response: &HelloResponse) {
+    fn accept_removal(&self, id: MemberId, response: &HelloResponse) {
         if let Err(error) = check_hello(&self.replica, id, response)
             && !self.replica.shared.is_removed()
         {
@@ -210,7 +211,7 @@ impl PeerProber {
     }
 
     /// Logs once that members with other data take this member for a part of their cluster.
-    pub(crate) fn report_other_cluster(&self, id: u64, error: &str) {
+    pub(crate) fn report_other_cluster(&self, id: MemberId, error: &str) {
         let replica = &self.replica;
         if replica.has_always_been_alone() && !replica.history.has_failed() {
             self.other_cluster.call_once(|| {
@@ -225,7 +226,7 @@ impl PeerProber {
 
     /// Logs that a member responds, if it did not before (etcd:
     /// server/etcdserver/api/rafthttp/peer_status.go).
-    fn log_active(&self, id: u64) {
+    fn log_active(&self, id: MemberId) {
         if self.active.lock().insert(id, true) != Some(true) {
             tracing::info!(peer_id = format!("{id:x}"), "peer became active");
         }
@@ -233,7 +234,7 @@ impl PeerProber {
 
     /// Logs that a member does not respond, if it did before. After this member's start, the others
     /// get time to start as well.
-    fn log_inactive(&self, id: u64, error: &str) {
+    fn log_inactive(&self, id: MemberId, error: &str) {
         let mut active = self.active.lock();
         if !active.contains_key(&id) && self.start.elapsed() < INITIAL_INTERVAL * INITIAL_CALLS {
             return;
@@ -249,7 +250,7 @@ impl PeerProber {
 
     /// Checks the response of a member, which can stop this member. Logs why the other member
     /// cannot take part in this cluster, if there is a reason.
-    fn check_compatibility(&self, id: u64, response: &HelloResponse) {
+    fn check_compatibility(&self, id: MemberId, response: &HelloResponse) {
         let history = check_hello(&self.replica, id, response);
         let local_engine = self.identity.engine();
         let peer_engine = &response.engine;
@@ -271,7 +272,7 @@ impl PeerProber {
         }
     }
 
-    fn log_once(&self, id: u64, reason: String) {
+    fn log_once(&self, id: MemberId, reason: String) {
         let mut logged_errors = self.logged_errors.lock();
         if logged_errors.get(&id) != Some(&reason) {
             tracing::error!(

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::join_all;
+use metastore_member_id::MemberId;
 use metastore_mvcc::{Error, HashKv, Store};
 use metastore_peer::{CallChannel, Connect, PeerHeaders, hello_request};
 use metastore_proto::etcdserverpb::Member;
@@ -27,7 +28,7 @@ pub struct PeerQuery {
     pub connect: Connect,
     pub cluster_id: u64,
     /// The requesting member.
-    pub member_id: u64,
+    pub member_id: MemberId,
     /// How long a connection may receive nothing before it is closed.
     pub idle_timeout: Duration,
     /// Timeout for a new connection and a Hello request.
@@ -53,10 +54,11 @@ impl PeerQuery {
     pub async fn versions(
         &self,
         members: impl Iterator<Item = &Member>,
-    ) -> Vec<(u64, Option<String>)> {
+    ) -> Vec<(MemberId, Option<String>)> {
         join_all(self.other_members(members).map(async |member| {
+            let id = MemberId::new(member.id);
             let version = self.hello(&mut self.client(member)).await;
-            (member.id, version.ok())
+            (id, version.ok())
         }))
         .await
     }
@@ -66,19 +68,20 @@ impl PeerQuery {
         &self,
         members: impl Iterator<Item = &Member>,
         revision: i64,
-    ) -> Vec<(u64, Result<HashKv, HashError>)> {
+    ) -> Vec<(MemberId, Result<HashKv, HashError>)> {
         join_all(self.other_members(members).map(async |member| {
+            let id = MemberId::new(member.id);
             let mut client = self.client(member);
             // Hashing takes long, so unreachable members are detected first.
             if let Err(error) = self.hello(&mut client).await {
-                return (member.id, Err(HashError::Unknown(error)));
+                return (id, Err(HashError::Unknown(error)));
             }
             let request = client.hash_kv(HashKvRequest { revision });
             let response = match tokio::time::timeout(self.hash_timeout, request).await {
                 Ok(response) => response.map(|response| hash(&response.into_inner())),
                 Err(_) => Err(Status::deadline_exceeded("no response in time")),
             };
-            (member.id, response.map_err(HashError::from))
+            (id, response.map_err(HashError::from))
         }))
         .await
     }
@@ -108,7 +111,7 @@ impl PeerQuery {
         &self,
         members: impl Iterator<Item = &'m Member>,
     ) -> impl Iterator<Item = &'m Member> {
-        members.filter(|member| member.id != self.member_id)
+        members.filter(|member| member.id != self.member_id.get())
     }
 
     fn client(&self, member: &Member) -> Client {
@@ -116,7 +119,7 @@ impl PeerQuery {
     }
 
     fn headers(&self, member: &Member) -> PeerHeaders {
-        PeerHeaders::new(self.cluster_id, self.member_id, member.id)
+        PeerHeaders::new(self.cluster_id, self.member_id, MemberId::new(member.id))
     }
 
     fn channel(&self, member: &Member) -> CallChannel {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use metastore_member_id::MemberId;
 use metastore_peer::{
     AppendFuture, AppendReply, Kind, PartialFrame, RequestHandler, ResponseFuture,
 };
@@ -297,7 +298,7 @@ impl RequestHandler for PeerRequestHandler {
         arrivals.lock().record_part(log_end, part);
     }
 
-    fn connection_ended(&self, member: u64) -> BoxFuture<'static, ()> {
+    fn connection_ended(&self, member: MemberId) -> BoxFuture<'static, ()> {
         let replica = self.replica.clone();
         Box::pin(async move { connection_ended(&replica, member).await })
     }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
+use metastore_member_id::MemberId;
 use metastore_metrics::Gauge;
 use metastore_proto::peerpb::AppendResponse;
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use crate::shared_state::arrivals::Arrivals;
 use crate::shared_state::lost_proposals::{LostProposals, MIN_LARGE_BYTES};
 
 /// The ids of the sender and of the receiver of messages.
-pub(crate) type Path = [u64; 2];
+pub(crate) type Path = [MemberId; 2];
 
 pub(crate) struct ReplicationState {
     /// The progress of the append requests that this follower is still receiving.
@@ -28,15 +29,15 @@ pub(crate) struct ReplicationState {
     /// The term in which the proposals of this follower keep getting lost; 0 if they do not.
     pub(crate) lost_proposals_term: AtomicU64,
     /// The leader whose committed entries do not reach this follower.
-    pub(crate) blocked_leader: Mutex<Option<u64>>,
+    pub(crate) blocked_leader: Mutex<Option<MemberId>>,
     /// The followers that the entries of this leader do not reach.
-    pub(crate) blocked_followers: Mutex<BTreeSet<u64>>,
+    pub(crate) blocked_followers: Mutex<BTreeSet<MemberId>>,
     /// The blocked paths because of which this member has given up its leadership. They stay until
     /// it can lead again.
     pub(crate) handover_paths: Mutex<BTreeSet<Path>>,
     cannot_replicate: AtomicBool,
     /// The last response of each follower to this member's heartbeats, if it has reported a fault.
-    follower_faults: Mutex<BTreeMap<u64, AppendResponse>>,
+    follower_faults: Mutex<BTreeMap<MemberId, AppendResponse>>,
 }
 
 impl Default for ReplicationState {
@@ -89,7 +90,7 @@ impl ReplicationState {
     }
 
     /// Records the faults in a follower's response to a heartbeat.
-    pub(crate) fn record_faults(&self, id: u64, response: &AppendResponse) {
+    pub(crate) fn record_faults(&self, id: MemberId, response: &AppendResponse) {
         let mut faults = self.follower_faults.lock();
         if response.cannot_replicate || response.lost_proposals_term != 0 {
             faults.insert(id, *response);
@@ -100,7 +101,7 @@ impl ReplicationState {
 
     /// Returns false for a follower to which a transfer of leadership would fail, because entries
     /// do not reach it, or that would have to give the leadership up again.
-    pub(crate) fn can_follower_replicate(&self, id: u64) -> bool {
+    pub(crate) fn can_follower_replicate(&self, id: MemberId) -> bool {
         if self.blocked_followers.lock().contains(&id) {
             return false;
         }
@@ -109,7 +110,7 @@ impl ReplicationState {
     }
 
     /// Returns the followers whose proposals do not reach this member, as the leader of `term`.
-    pub(crate) fn followers_with_lost_proposals(&self, term: u64) -> BTreeSet<u64> {
+    pub(crate) fn followers_with_lost_proposals(&self, term: u64) -> BTreeSet<MemberId> {
         let faults = self.follower_faults.lock();
         let of_term = faults
             .iter()
@@ -118,7 +119,11 @@ impl ReplicationState {
     }
 
     /// Returns the paths that large messages are known not to pass. `leader` is the current leader.
-    pub(crate) fn blocked_paths(&self, local_id: u64, leader: Option<u64>) -> BTreeSet<Path> {
+    pub(crate) fn blocked_paths(
+        &self,
+        local_id: MemberId,
+        leader: Option<MemberId>,
+    ) -> BTreeSet<Path> {
         let mut paths = self.handover_paths.lock().clone();
         paths.extend(
             self.blocked_followers
@@ -141,14 +146,14 @@ mod tests {
     #[test]
     fn neither_a_blocked_follower_nor_one_that_has_handed_over_gets_the_leadership() {
         let state = ReplicationState::default();
-        state.blocked_followers.lock().insert(2);
+        state.blocked_followers.lock().insert(MemberId::new(2));
         let response = AppendResponse {
             cannot_replicate: true,
             ..AppendResponse::default()
         };
-        state.record_faults(3, &response);
+        state.record_faults(MemberId::new(3), &response);
 
-        let can_replicate = [2, 3, 4].map(|id| state.can_follower_replicate(id));
+        let can_replicate = [2, 3, 4].map(|id| state.can_follower_replicate(MemberId::new(id)));
         assert_eq!(can_replicate, [false, false, true]);
     }
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use metastore_member_id::MemberId;
 use prost::Message;
 
 use super::{DecodeError, LogId, Membership, StoredMembership, log_id};
@@ -72,13 +73,13 @@ impl MembershipBytes {
             configs: configs
                 .iter()
                 .map(|ids| Voters {
-                    ids: ids.iter().copied().collect(),
+                    ids: ids.iter().map(|id| id.get()).collect(),
                 })
                 .collect(),
             nodes: membership
                 .nodes()
                 .map(|(id, node)| NodeBytes {
-                    id: *id,
+                    id: id.get(),
                     name: node.name.to_string(),
                     peer_urls: node.peer_urls.to_vec(),
                 })
@@ -94,14 +95,15 @@ impl MembershipBytes {
         if self.configs.is_empty() && self.nodes.is_empty() {
             return Ok(Membership::default());
         }
-        let voters = |voters: Voters| BTreeSet::from_iter(voters.ids);
+        let voters =
+            |voters: Voters| BTreeSet::from_iter(voters.ids.into_iter().map(MemberId::new));
         let node = |node: NodeBytes| {
             let name = node.name.into();
             let peer_urls = node.peer_urls.into();
-            (node.id, PeerNode { name, peer_urls })
+            (MemberId::new(node.id), PeerNode { name, peer_urls })
         };
         let configs = self.configs.into_iter().map(voters).collect();
-        let nodes: BTreeMap<u64, PeerNode> = self.nodes.into_iter().map(node).collect();
+        let nodes: BTreeMap<MemberId, PeerNode> = self.nodes.into_iter().map(node).collect();
         Membership::new(configs, nodes).map_err(malformed)
     }
 }
@@ -150,8 +152,9 @@ mod tests {
             name: "five".into(),
             peer_urls: ["http://h:1".to_owned()].into(),
         };
-        let nodes = BTreeMap::from([(5, node)]);
-        let membership = Membership::new(vec![BTreeSet::from([5])], nodes).unwrap();
+        let id = MemberId::new(5);
+        let nodes = BTreeMap::from([(id, node)]);
+        let membership = Membership::new(vec![BTreeSet::from([id])], nodes).unwrap();
         for stored in [
             StoredMembership::new(Some(log_id(0, 0)), membership.clone()),
             StoredMembership::new(None, membership),

@@ -7,28 +7,30 @@ use metastore_proto::peerpb::{TransferLeaderRequest, VoteRequest};
 use tokio::runtime::Handle;
 use tonic::Code;
 
-use crate::member::{CLUSTER, Group, start_all, url, wait_until_led_by, within};
+use crate::member::{
+    CLUSTER, Group, M1, M2, M3, STRANGER, start_all, url, wait_until_led_by, within,
+};
 use crate::network::NetworkLink;
 
 /// Returns the links to member 1 of another process with the id of member 2.
 fn clone_of_second_member(group: &Group) -> PeerLinks {
     let local = LocalIds {
         cluster: CLUSTER,
-        member: 2,
+        member: M2,
         process: 77,
     };
-    let connect = group.network.connect(NetworkLink::new(9));
+    let connect = group.network.connect(NetworkLink::new(STRANGER));
     let times = LinkTimeouts {
         idle: Duration::from_secs(600),
         failover: Duration::from_secs(600),
     };
     let peers = Peers::new(local, connect, times, Handle::current());
-    peers.links(1, &[url(1)])
+    peers.links(M1, &[url(M1)])
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clone_can_neither_connect_nor_campaign_while_the_original_answers() {
-    let (group, _members) = start_all(&[1, 2, 3], None).await;
+    let (group, _members) = start_all(&[M1, M2, M3], None).await;
     let mut clone = clone_of_second_member(&group);
 
     let reason = clone.control.rejection_reason().await.expect("rejected");
@@ -47,7 +49,7 @@ async fn a_clone_can_neither_connect_nor_campaign_while_the_original_answers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clone_loses_its_connection_when_the_original_answers_again() {
-    let (group, members) = start_all(&[1, 2, 3], None).await;
+    let (group, members) = start_all(&[M1, M2, M3], None).await;
     let clone = clone_of_second_member(&group);
 
     members[1].disconnect_from(&members[0]);
@@ -66,16 +68,16 @@ async fn a_clone_loses_its_connection_when_the_original_answers_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clone_is_rejected_while_the_original_answers_only_over_open_connections() {
-    let (group, members) = start_all(&[1, 2, 3], None).await;
+    let (group, members) = start_all(&[M1, M2, M3], None).await;
     let leader = members
         .iter()
-        .find(|member| member.id() == members[0].leader());
-    leader.expect("a leader").transfer_leadership_to(1).await;
-    wait_until_led_by(&members, 1).await;
+        .find(|member| Some(member.id()) == members[0].leader());
+    leader.expect("a leader").transfer_leadership_to(M1).await;
+    wait_until_led_by(&members, M1).await;
     members[0].raft.probe_members().await;
     members[1].read().await;
 
-    group.network.close_port(2);
+    group.network.close_port(M2);
     let clone = clone_of_second_member(&group);
     assert!(clone.control.rejection_reason().await.is_some());
 }

@@ -8,7 +8,7 @@ use metastore_proto::commandpb::{MemberAdd, command::Request};
 
 use crate::load::{Load, check_no_lost_writes};
 use crate::member::{
-    Group, LEASE, Member, put_request, start_all, until, url, wait_until_led_by, within,
+    Group, LEASE, M1, M2, Member, put_request, start_all, until, url, wait_until_led_by, within,
 };
 
 /// More entries than a member may lack that counts as caught up.
@@ -19,7 +19,7 @@ const AGE: Duration = Duration::from_millis(1_500);
 const MAX_PUT_TIME: Duration = Duration::from_secs(2);
 
 async fn start_alone() -> (Group, Member) {
-    let (group, mut members) = start_all(&[1], None).await;
+    let (group, mut members) = start_all(&[M1], None).await;
     (group, members.remove(0))
 }
 
@@ -42,15 +42,15 @@ async fn start() -> (Group, Vec<Member>) {
 /// Adds a member to one that leads alone, and starts it.
 async fn add_second(first: &Member, group: &Group) -> Member {
     let addition = MemberAdd {
-        member_id: 2,
-        peer_urls: vec![url(2)],
+        member_id: M2.get(),
+        peer_urls: vec![url(M2)],
         is_learner: false,
         learners_max: 1,
     };
     first.propose(Request::MemberAdd(addition)).await;
-    let second = group.join(2, &[1, 2]).await;
+    let second = group.join(M2, &[M1, M2]).await;
     until("the new member responds", || {
-        first.raft.active_for(2).is_some()
+        first.raft.active_for(M2).is_some()
     })
     .await;
     second
@@ -58,7 +58,9 @@ async fn add_second(first: &Member, group: &Group) -> Member {
 
 async fn both_vote(members: &[Member]) {
     until("both votes count", || {
-        members.iter().all(|member| member.raft.voters() == [1, 2])
+        members
+            .iter()
+            .all(|member| member.raft.voters() == [M1, M2])
     })
     .await;
 }
@@ -82,7 +84,7 @@ async fn write_while_a_slow_member_joins() -> Duration {
     let first = &members[0];
     let load = Load::start(&[first; 4]);
     load.progress(500).await;
-    assert_eq!(first.raft.voters(), [1], "it cannot have caught up");
+    assert_eq!(first.raft.voters(), [M1], "it cannot have caught up");
     first.network_link.set_slow(false);
     both_vote(&members).await;
     load.progress(100).await;
@@ -99,13 +101,13 @@ async fn a_sole_leader_sends_heartbeats_to_a_new_member() {
     let second = add_second(&first, &group).await;
     let members = [first, second];
     both_vote(&members).await;
-    wait_until_led_by(&members[1..], 1).await;
+    wait_until_led_by(&members[1..], M1).await;
     // On a host that stalls, a heartbeat may be late.
     let (since, mut known, mut unknown) = (Instant::now(), 0, 0);
     while since.elapsed() < AGE * 2 {
         match members[1].leader() {
-            0 => unknown += 1,
-            _ => known += 1,
+            None => unknown += 1,
+            Some(_) => known += 1,
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -120,20 +122,20 @@ async fn leadership_is_transferred_only_to_voters() {
     let far = Duration::from_secs(3600);
     within("the transfer ends", first.raft.transfer_leadership(far)).await;
     let raft = first.raft.clone();
-    let transfer = tokio::spawn(async move { raft.transfer_leadership_to(2).await });
+    let transfer = tokio::spawn(async move { raft.transfer_leadership_to(M2).await });
     first.put("meanwhile").await;
-    assert_eq!(first.leader(), 1, "no other member can lead");
+    assert_eq!(first.leader(), Some(M1), "no other member can lead");
     assert!(!transfer.is_finished(), "it waits for the vote");
 
     first.network_link.set_slow(false);
     within("leadership moves", transfer)
         .await
         .expect("no panic");
-    wait_until_led_by(&members, 2).await;
+    wait_until_led_by(&members, M2).await;
     both_vote(&members).await;
     // The connection works again.
     second.put("afterwards").await;
-    second.transfer_leadership_to(1).await;
+    second.transfer_leadership_to(M1).await;
     let keys = ["meanwhile", "afterwards"].map(str::to_owned);
     check_no_lost_writes(&keys, &members).await;
 }

@@ -2,12 +2,12 @@
 
 use futures::FutureExt as _;
 
-use crate::member::{leader_of, start_all, until, within};
+use crate::member::{M1, M2, M3, M4, M5, leader_of, start_all, until, within};
 
 /// Only the leader reaches a quorum, so no other member can end the transfer with an election.
 #[tokio::test]
 async fn a_leader_continues_when_the_target_does_not_campaign() {
-    let (_group, members) = start_all(&[1, 2, 3, 4, 5], None).await;
+    let (_group, members) = start_all(&[M1, M2, M3, M4, M5], None).await;
     let (leader, followers) = leader_of(&members);
     for one in &followers {
         for other in &followers {
@@ -27,7 +27,7 @@ async fn a_leader_continues_when_the_target_does_not_campaign() {
         .transfer_leadership_to(target.id())
         .now_or_never();
     until("the leader is elected again", || {
-        leader.leader() == leader.id() && leader.term() > term
+        leader.leader() == Some(leader.id()) && leader.term() > term
     })
     .await;
     leader.put("key").await;

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use crate::load::{Load, check_no_lost_writes, put};
-use crate::member::{Member, start_all, take_leader, until, wait_until_led_by, within};
+use metastore_member_id::MemberId;
 
-const ALL: [u64; 3] = [1, 2, 3];
+use crate::load::{Load, check_no_lost_writes, put};
+use crate::member::{M1, M2, M3, Member, start_all, take_leader, until, wait_until_led_by, within};
+
+const ALL: [MemberId; 3] = [M1, M2, M3];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_leader_is_replaced_without_an_election_timeout() {
@@ -40,12 +42,12 @@ async fn a_disconnected_follower_does_not_replace_a_working_leader() {
     let leader = take_leader(&mut members);
     let previous = leader.raft.leadership();
     leader.disconnect_from(&members[0]);
-    until("the leader is lost", || members[0].leader() == 0).await;
+    until("the leader is lost", || members[0].leader().is_none()).await;
     let load = Load::start(&[&leader, &members[1]]);
     load.progress(100).await;
     assert_eq!(members[1].leader(), previous.leader);
     leader.network_link.reconnect();
-    wait_until_led_by(&members[..1], previous.leader).await;
+    wait_until_led_by(&members[..1], previous.leader.expect("a leader")).await;
     assert_eq!(members[0].term(), previous.term);
     members.push(leader);
     let written = load.finish().await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_engine::Kind;
+use metastore_member_id::MemberId;
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::command::Request;
 use metastore_proto::requests::{command, put};
@@ -20,6 +21,13 @@ use tokio::runtime::Runtime;
 use crate::network::{Network, NetworkLink};
 
 pub(crate) const CLUSTER: u64 = 7;
+pub(crate) const M1: MemberId = MemberId::new(1);
+pub(crate) const M2: MemberId = MemberId::new(2);
+pub(crate) const M3: MemberId = MemberId::new(3);
+pub(crate) const M4: MemberId = MemberId::new(4);
+pub(crate) const M5: MemberId = MemberId::new(5);
+/// An id that no member has at the start of a test.
+pub(crate) const STRANGER: MemberId = MemberId::new(9);
 /// The only lease that every member can renew.
 pub(crate) const LEASE: i64 = 3;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,30 +53,30 @@ impl Group {
         Self { network, directory }
     }
 
-    pub(crate) fn directory_of(&self, id: u64) -> PathBuf {
+    pub(crate) fn directory_of(&self, id: MemberId) -> PathBuf {
         self.directory.path().join(id.to_string())
     }
 
     /// Starts a member of the cluster of `ids`. `observer` is notified of what it applies.
     pub(crate) async fn start(
         &self,
-        id: u64,
-        ids: &[u64],
+        id: MemberId,
+        ids: &[MemberId],
         observer: Option<Box<dyn Observer>>,
     ) -> Member {
         self.run(id, ids, observer, |_| {}).await
     }
 
     /// Starts an empty member that was added to a running cluster, whose members are now `ids`.
-    pub(crate) async fn join(&self, id: u64, ids: &[u64]) -> Member {
+    pub(crate) async fn join(&self, id: MemberId, ids: &[MemberId]) -> Member {
         self.run(id, ids, None, |options| options.joins = true)
             .await
     }
 
     async fn run(
         &self,
-        id: u64,
-        ids: &[u64],
+        id: MemberId,
+        ids: &[MemberId],
         observer: Option<Box<dyn Observer>>,
         configure: impl FnOnce(&mut Options),
     ) -> Member {
@@ -92,7 +100,7 @@ impl Group {
         let store = Store::open(engine, metastore_mvcc::Options::default());
         let (store, writer) = store.expect("a store");
         let identity = metastore_state_machine::Options {
-            member_id: id,
+            member_id: id.get(),
             cluster_id: CLUSTER,
         };
         let machine = StateMachine::open(store.clone(), writer, identity);
@@ -116,12 +124,12 @@ impl Group {
 }
 
 impl Member {
-    pub(crate) fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> MemberId {
         self.network_link.id()
     }
 
-    /// Returns the leader as far as this member knows it; 0 for none.
-    pub(crate) fn leader(&self) -> u64 {
+    /// Returns the leader as far as this member knows it.
+    pub(crate) fn leader(&self) -> Option<MemberId> {
         self.raft.leadership().leader
     }
 
@@ -150,13 +158,16 @@ impl Member {
         read.unwrap_or_else(|error| panic!("member {}: {error}", self.id()));
     }
 
-    pub(crate) async fn transfer_leadership_to(&self, id: u64) {
+    pub(crate) async fn transfer_leadership_to(&self, id: MemberId) {
         within("leadership moves", self.raft.transfer_leadership_to(id)).await;
     }
 
     /// Waits until the member follows another leader than `old`, or leads.
-    pub(crate) async fn wait_for_successor(&self, old: u64) {
-        until("a new leader", || ![0, old].contains(&self.leader())).await;
+    pub(crate) async fn wait_for_successor(&self, old: MemberId) {
+        until("a new leader", || {
+            self.leader().is_some_and(|leader| leader != old)
+        })
+        .await;
     }
 }
 
@@ -172,7 +183,7 @@ impl Drop for Member {
 /// Starts empty members with these ids in a new directory, and waits until all know the same leader.
 /// `times` replaces their heartbeat interval and election timeout.
 pub(crate) async fn start_all(
-    ids: &[u64],
+    ids: &[MemberId],
     times: Option<(Duration, Duration)>,
 ) -> (Group, Vec<Member>) {
     let (group, mut members) = (Group::new(Network::new()), Vec::new());
@@ -195,19 +206,20 @@ pub(crate) async fn start_all(
 
 /// Waits until all members know the same leader.
 pub(crate) async fn wait_for_leader(members: &[Member]) {
-    let is_known = |id| id != 0 && members.iter().all(|member| member.leader() == id);
+    let is_known =
+        |id: Option<MemberId>| id.is_some() && members.iter().all(|member| member.leader() == id);
     until("a common leader", || is_known(members[0].leader())).await;
 }
 
 /// Waits until all members know `id` as their leader.
-pub(crate) async fn wait_until_led_by(members: &[Member], id: u64) {
-    let is_known = || members.iter().all(|member| member.leader() == id);
+pub(crate) async fn wait_until_led_by(members: &[Member], id: MemberId) {
+    let is_known = || members.iter().all(|member| member.leader() == Some(id));
     until(&format!("member {id} leads"), is_known).await;
 }
 
 pub(crate) fn take_leader(members: &mut Vec<Member>) -> Member {
     let id = members[0].leader();
-    let index = members.iter().position(|member| member.id() == id);
+    let index = members.iter().position(|member| Some(member.id()) == id);
     members.remove(index.expect("the leader is a member"))
 }
 
@@ -219,16 +231,16 @@ pub(crate) fn put_request(key: &str, bytes: usize) -> Request {
 pub(crate) fn leader_of(members: &[Member]) -> (&Member, Vec<&Member>) {
     let id = members[0].leader();
     let (leaders, followers): (Vec<&Member>, _) =
-        members.iter().partition(|member| member.id() == id);
+        members.iter().partition(|member| Some(member.id()) == id);
     (leaders[0], followers)
 }
 
-pub(crate) fn url(id: u64) -> String {
+pub(crate) fn url(id: MemberId) -> String {
     format!("http://member/{id}")
 }
 
-fn options(id: u64, ids: &[u64], directory: &Path, connect: Connect) -> Options {
-    let node = |id: &u64| {
+fn options(id: MemberId, ids: &[MemberId], directory: &Path, connect: Connect) -> Options {
+    let node = |id: &MemberId| {
         let node = PeerNode {
             name: format!("m{id}").into(),
             peer_urls: [url(*id)].into(),
@@ -275,7 +287,7 @@ impl LocalMemberInfo for EmptyMember {
         "3.7.5"
     }
 
-    fn has_published(&self, _: u64) -> bool {
+    fn has_published(&self, _: MemberId) -> bool {
         false
     }
 }

@@ -5,15 +5,18 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{fs, io};
 
+use metastore_member_id::MemberId;
 use metastore_proto::commandpb::{Command, MemberRemove, command::Request};
 use metastore_proto::requests::command;
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::Mutex;
 
-use crate::member::{Group, Member, start_all, until, wait_until_led_by, within};
+use crate::member::{
+    Group, M1, M2, M3, Member, STRANGER, start_all, until, wait_until_led_by, within,
+};
 use crate::network::Network;
 
-const REMOVED: u64 = 2;
+const REMOVED: MemberId = M2;
 
 /// Blocks a member after it has applied a removal and before it has notified its peers, until the test releases it.
 struct Hold(Mutex<mpsc::Receiver<()>>);
@@ -28,10 +31,12 @@ impl Observer for Hold {
     }
 }
 
-const REMOVAL: Request = Request::MemberRemove(MemberRemove { member_id: REMOVED });
+const REMOVAL: Request = Request::MemberRemove(MemberRemove {
+    member_id: REMOVED.get(),
+});
 
 async fn wait_for_removal(member: &Member) {
-    let is_removed = || member.view.members().is_removed(REMOVED);
+    let is_removed = || member.view.members().is_removed(REMOVED.get());
     until("the removal is known", is_removed).await;
 }
 
@@ -53,13 +58,13 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 /// the removed member's vote, there could never be a leader again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_runs_until_its_vote_is_removed() {
-    let (group, ids) = (Group::new(Network::new()), [1, REMOVED]);
+    let (group, ids) = (Group::new(Network::new()), [M1, REMOVED]);
     let (hold, held) = mpsc::channel();
     let observer = Box::new(Hold(Mutex::new(held)));
-    let leader = group.start(1, &ids, Some(observer)).await;
+    let leader = group.start(M1, &ids, Some(observer)).await;
     let removed = group.start(REMOVED, &ids, None).await;
-    until("a leader", || removed.leader() != 0).await;
-    removed.transfer_leadership_to(1).await;
+    until("a leader", || removed.leader().is_some()).await;
+    removed.transfer_leadership_to(M1).await;
 
     let (proposing, exiting) = (leader.raft.clone(), removed.raft.clone());
     // There is no response, because the leader fails.
@@ -71,13 +76,13 @@ async fn a_removed_member_runs_until_its_vote_is_removed() {
     });
     leader.network_link.disconnect();
     let restarted = Group::new(group.network.clone());
-    copy(&group.directory_of(1), &restarted.directory_of(1)).expect("copied");
+    copy(&group.directory_of(M1), &restarted.directory_of(M1)).expect("copied");
 
-    let leader = restarted.start(1, &ids, None).await;
+    let leader = restarted.start(M1, &ids, None).await;
     within("the removed member exits", exiting)
         .await
         .expect("no panic");
-    until("one vote is left", || leader.raft.voters() == [1]).await;
+    until("one vote is left", || leader.raft.voters() == [M1]).await;
     leader.read().await;
     drop(hold);
 }
@@ -85,7 +90,7 @@ async fn a_removed_member_runs_until_its_vote_is_removed() {
 /// No member is left that could confirm the removal, and none of the others needs its vote to restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_member_exits_if_no_other_member_responds() {
-    let (_group, mut members) = start_all(&[1, REMOVED, 3], None).await;
+    let (_group, mut members) = start_all(&[M1, REMOVED, M3], None).await;
     let removed = members.remove(1);
     members[0].propose(REMOVAL).await;
     wait_for_removal(&removed).await;
@@ -97,19 +102,19 @@ async fn a_removed_member_exits_if_no_other_member_responds() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_does_not_undo_a_removal() {
     let times = (Duration::from_millis(50), Duration::from_secs(60));
-    let (_group, members) = start_all(&[1, REMOVED, 3], Some(times)).await;
+    let (_group, members) = start_all(&[M1, REMOVED, M3], Some(times)).await;
     let leader = &members[0];
-    wait_until_led_by(&members, 1).await;
+    wait_until_led_by(&members, M1).await;
     leader.raft.wait_all_applied().await.expect("a quorum");
-    let removed = leader.view.members().get(REMOVED).cloned();
+    let removed = leader.view.members().get(REMOVED.get()).cloned();
     let removal = leader.raft.propose(command(REMOVAL)).await;
     removal.expect("committed").expect("removed");
     let replacer = leader.raft.replacer();
     assert!(
         !replacer
-            .replace(leader.term(), &removed.expect("a member"), 9)
+            .replace(leader.term(), &removed.expect("a member"), STRANGER)
             .await
     );
     let table = leader.view.members();
-    assert_eq!((table.len(), table.is_removed(9)), (2, true));
+    assert_eq!((table.len(), table.is_removed(STRANGER.get())), (2, true));
 }

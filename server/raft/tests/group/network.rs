@@ -7,6 +7,7 @@ use std::sync::Arc;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
+use metastore_member_id::MemberId;
 use metastore_raft::{Connect, PeerStream, Routes};
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
@@ -20,7 +21,7 @@ const SLOW_CONNECTION_BYTES: usize = 64 << 10;
 /// The addresses of the members.
 #[derive(Clone)]
 pub(crate) struct Network {
-    ports: Arc<Mutex<HashMap<u64, Port>>>,
+    ports: Arc<Mutex<HashMap<MemberId, Port>>>,
     runtime: Handle,
 }
 
@@ -34,7 +35,7 @@ struct Port {
 /// The connections of one member share this state.
 #[derive(Clone)]
 pub(crate) struct NetworkLink {
-    id: u64,
+    id: MemberId,
     faults: Arc<watch::Sender<Faults>>,
 }
 
@@ -42,24 +43,24 @@ pub(crate) struct NetworkLink {
 struct Faults {
     is_disconnected: bool,
     /// Only the connections to these members are interrupted.
-    disconnected: BTreeSet<u64>,
+    disconnected: BTreeSet<MemberId>,
     is_slow: bool,
     cuts_long_message: bool,
 }
 
 impl Faults {
-    fn disconnects(&self, other: u64) -> bool {
+    fn disconnects(&self, other: MemberId) -> bool {
         self.is_disconnected || self.disconnected.contains(&other)
     }
 }
 
 impl NetworkLink {
-    pub(crate) fn new(id: u64) -> Self {
+    pub(crate) fn new(id: MemberId) -> Self {
         let faults = Arc::default();
         Self { id, faults }
     }
 
-    pub(crate) fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> MemberId {
         self.id
     }
 
@@ -69,7 +70,7 @@ impl NetworkLink {
     }
 
     /// Interrupts the connections to another member, in both directions.
-    pub(crate) fn disconnect_from(&self, other: u64) {
+    pub(crate) fn disconnect_from(&self, other: MemberId) {
         self.faults.send_modify(|faults| {
             faults.disconnected.insert(other);
         });
@@ -154,7 +155,7 @@ impl Network {
     }
 
     /// Refuses new connections to a member. Open ones continue.
-    pub(crate) fn close_port(&self, id: u64) {
+    pub(crate) fn close_port(&self, id: MemberId) {
         self.ports.lock().remove(&id);
     }
 
@@ -168,8 +169,12 @@ impl Network {
     }
 
     fn open(&self, network_link: &NetworkLink, url: &str) -> io::Result<Box<dyn PeerStream>> {
-        let id = url.rsplit('/').next().and_then(|id| id.parse().ok());
-        let port = id.and_then(|id: u64| self.ports.lock().get(&id).cloned());
+        let id = url
+            .rsplit('/')
+            .next()
+            .and_then(|id| id.parse().ok())
+            .map(MemberId::new);
+        let port = id.and_then(|id| self.ports.lock().get(&id).cloned());
         let port = port.ok_or(io::ErrorKind::ConnectionRefused)?;
         let links = ConnectionLinks([network_link.clone(), port.network_link]);
         if links.is_disconnected() {

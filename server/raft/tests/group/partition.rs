@@ -2,10 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use crate::load::{Load, check_no_lost_writes, put};
-use crate::member::{leader_of, start_all, until, wait_for_leader, within};
+use metastore_member_id::MemberId;
 
-const ALL: [u64; 5] = [1, 2, 3, 4, 5];
+use crate::load::{Load, check_no_lost_writes, put};
+use crate::member::{M1, M2, M3, M4, M5, leader_of, start_all, until, wait_for_leader, within};
+
+const ALL: [MemberId; 5] = [M1, M2, M3, M4, M5];
 /// A member without contact to a leader campaigns several times within this time, unless something prevents it.
 const ELECTIONS: Duration = Duration::from_secs(4);
 
@@ -17,7 +19,7 @@ async fn a_disconnected_follower_does_not_cause_elections() {
     let previous = leader.raft.leadership();
     leader.disconnect_from(disconnected);
     let load = Load::start(&[&[leader][..], rest].concat());
-    until("the leader is missed", || disconnected.leader() == 0).await;
+    until("the leader is missed", || disconnected.leader().is_none()).await;
     let since = Instant::now();
     while since.elapsed() < ELECTIONS {
         load.progress(50).await;
@@ -30,7 +32,10 @@ async fn a_disconnected_follower_does_not_cause_elections() {
         "{previous:?} became {now:?}, disconnected {isolated:?}"
     );
     leader.network_link.reconnect();
-    until("a leader is known again", || disconnected.leader() != 0).await;
+    until("a leader is known again", || {
+        disconnected.leader().is_some()
+    })
+    .await;
     load.progress(50).await;
     let written = load.finish().await;
     check_no_lost_writes(written.acknowledged.keys(), &members).await;
@@ -59,7 +64,7 @@ async fn a_follower_in_the_minority_of_its_leader_reports_no_leader() {
         old.disconnect_from(other);
         connected.disconnect_from(other);
     }
-    until("the leader is lost", || connected.leader() == 0).await;
+    until("the leader is lost", || connected.leader().is_none()).await;
     old.network_link.reconnect();
     connected.network_link.reconnect();
     wait_for_leader(&members).await;

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_proto::commandpb::{Command, command::Request};
 use metastore_proto::requests::{command, delete_range};
 use metastore_state_machine::{Observer, Outcome};
 use parking_lot::{Condvar, Mutex};
 use tokio::task::JoinHandle;
 
-use crate::member::{Group, Member, until, within};
+use crate::member::{Group, M1, M2, M3, Member, until, within};
 use crate::network::Network;
 
 /// How long a test checks that a read stays blocked.
@@ -65,7 +66,7 @@ pub(crate) struct DeletingMembers {
 
 /// Starts members of which each has caught up, and lets the first one delete all keys. Returns when all members are
 /// applying the deletion.
-pub(crate) async fn start_deletion(ids: &[u64]) -> DeletingMembers {
+pub(crate) async fn start_deletion(ids: &[MemberId]) -> DeletingMembers {
     let (group, mut members) = (Group::new(Network::new()), Vec::new());
     for &id in ids {
         let gate = Arc::<Gate>::default();
@@ -73,7 +74,7 @@ pub(crate) async fn start_deletion(ids: &[u64]) -> DeletingMembers {
         members.push((group.start(id, ids, Some(observer)).await, gate));
     }
     until("all members know the leader", || {
-        members.iter().all(|(member, _)| member.leader() != 0)
+        members.iter().all(|(member, _)| member.leader().is_some())
     })
     .await;
     members[0].0.put("key").await;
@@ -99,7 +100,7 @@ pub(crate) async fn start_deletion(ids: &[u64]) -> DeletingMembers {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_of_a_single_member_do_not_wait_for_a_slow_entry() {
-    let deletion = start_deletion(&[1]).await;
+    let deletion = start_deletion(&[M1]).await;
     let (member, gate) = &deletion.members[0];
     member.read().await;
     let result = tokio::time::timeout(WAIT, member.raft.wait_all_applied()).await;
@@ -114,7 +115,7 @@ async fn reads_of_a_single_member_do_not_wait_for_a_slow_entry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_wait_for_a_slow_entry_that_another_member_has_applied() {
-    let deletion = start_deletion(&[1, 2, 3]).await;
+    let deletion = start_deletion(&[M1, M2, M3]).await;
     let members = &deletion.members;
     for (member, _) in members {
         member.read().await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::{Stream, StreamExt as _, stream};
 use metastore_engine::{Keyspace, Kind};
+use metastore_member_id::MemberId;
 use metastore_peer::{CallChannel, LinkTimeouts, Peers, client_without_identity};
 use metastore_proto::peerpb::peer_client::PeerClient;
 use metastore_proto::peerpb::{
@@ -13,16 +14,16 @@ use metastore_proto::peerpb::{
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-use crate::member::{CLUSTER, Group, until, url, within};
+use crate::member::{CLUSTER, Group, M1, M2, until, url, within};
 use crate::network::{Network, NetworkLink};
 use crate::slow_entry::{WAIT, start_deletion};
 
 /// The member that sends the snapshots, and its term.
-const SENDER: u64 = 2;
+const SENDER: MemberId = M2;
 const TERM: u64 = 9;
 const VOTE: Vote = Vote {
     term: TERM,
-    node_id: SENDER,
+    node_id: SENDER.get(),
     committed: true,
 };
 const SNAPSHOT_INDEX: u64 = 1_000;
@@ -88,10 +89,10 @@ async fn wait_stored(mut client: PeerClient<CallChannel>, snapshot_id: u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
     // The member cannot install a snapshot while it applies the deletion.
-    let deletion = start_deletion(&[1]).await;
+    let deletion = start_deletion(&[M1]).await;
     let (member, gate) = &deletion.members[0];
     let connect = deletion.group.network.connect(NetworkLink::new(SENDER));
-    let client = client_without_identity(connect, url(1), Duration::from_secs(60));
+    let client = client_without_identity(connect, url(M1), Duration::from_secs(60));
     let send = |snapshot_id, last| {
         let mut client = client.clone();
         tokio::spawn(async move { client.snapshot(chunks(snapshot_id, last)).await })
@@ -111,7 +112,7 @@ async fn a_transfer_waits_for_the_installation_of_a_cancelled_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_entries_after_a_snapshot_within_the_log_are_applied() {
     let group = Group::new(Network::new());
-    let member = group.join(1, &[1, SENDER]).await;
+    let member = group.join(M1, &[M1, SENDER]).await;
     let connect = group.network.connect(NetworkLink::new(SENDER));
     let times = LinkTimeouts {
         idle: Duration::from_secs(60),
@@ -123,7 +124,7 @@ async fn the_entries_after_a_snapshot_within_the_log_are_applied() {
         process: 1,
     };
     let peers = Peers::new(local, connect, times, Handle::current());
-    let mut links = peers.links(1, &[url(1)]);
+    let mut links = peers.links(M1, &[url(M1)]);
     let append = async |request: AppendRequest| {
         let request = AppendRequest {
             vote: Some(VOTE),

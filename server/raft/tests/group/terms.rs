@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use metastore_member_id::MemberId;
 use metastore_mvcc::Query;
 use metastore_proto::commandpb::Command;
 use metastore_proto::etcdserverpb::RangeResponse;
@@ -11,10 +12,11 @@ use prost::Message;
 
 use crate::load::{Load, check_no_lost_writes, put};
 use crate::member::{
-    Member, leader_of, put_request, start_all, take_leader, until, wait_until_led_by, within,
+    M1, M2, M3, Member, leader_of, put_request, start_all, take_leader, until, wait_until_led_by,
+    within,
 };
 
-const ALL: [u64; 3] = [1, 2, 3];
+const ALL: [MemberId; 3] = [M1, M2, M3];
 /// Clients at each remaining member.
 const WRITERS: usize = 10;
 /// Maximum time that a write may wait for the next leader: two election timeouts, and a margin for a slow host.

@@ -9,6 +9,7 @@
 mod machine;
 
 use futures::StreamExt;
+use metastore_member_id::MemberId;
 use metastore_proto::commandpb::{self, command::Request};
 use metastore_proto::requests::{command, put};
 use metastore_raft::log_store::{LogReader, LogStore};
@@ -91,7 +92,9 @@ async fn restores_the_log_after_a_restart() {
     for part in entries.chunks(37) {
         append(&mut log, part.to_vec()).await;
     }
-    log.save_vote(&Vote::new_committed(3, 7)).await.unwrap();
+    log.save_vote(&Vote::new_committed(3, MemberId::new(7)))
+        .await
+        .unwrap();
     log.save_committed(Some(log_id(3, 480))).await.unwrap();
     log.purge(log_id(1, 99)).await.unwrap();
     drop(log);
@@ -104,7 +107,7 @@ async fn restores_the_log_after_a_restart() {
     let mut reader = log.get_log_reader().await;
     assert_eq!(
         reader.read_vote().await.unwrap(),
-        Some(Vote::new_committed(3, 7))
+        Some(Vote::new_committed(3, MemberId::new(7)))
     );
     let read = reader.try_get_log_entries(..).await.unwrap();
     assert_eq!(read, entries[100..]);

@@ -4,6 +4,7 @@
 //! killed as soon as it learns of its removal, or the removal has a response.
 
 use anyhow::{Result, bail};
+use metastore_member_id::MemberId;
 use metastore_node::{Error, Node};
 use metastore_state_machine::Error as ApplyError;
 use rand::seq::IndexedRandom as _;
@@ -170,19 +171,19 @@ async fn execute(
     match (step, listed) {
         (Step::Add, None) => {
             let (id, _) = node.membership().add_member(urls, true).await?;
-            Ok(id)
+            Ok(id.get())
         }
         (Step::Promote, Some((id, true))) => {
-            node.membership().promote_member(id).await?;
+            node.membership().promote_member(MemberId::new(id)).await?;
             Ok(id)
         }
         (Step::Remove, Some((id, _))) => {
-            node.membership().remove_member(id).await?;
+            node.membership().remove_member(MemberId::new(id)).await?;
             Ok(id)
         }
         // The member is no longer listed, but its vote can still count. Only the response to a removal tells that.
         (Step::Remove, None) if let Some(id) = id => {
-            match node.membership().remove_member(id).await {
+            match node.membership().remove_member(MemberId::new(id)).await {
                 Ok(_) | Err(Error::Apply(ApplyError::MemberNotFound)) => Ok(id),
                 Err(error) => Err(error),
             }

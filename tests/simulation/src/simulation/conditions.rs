@@ -303,6 +303,8 @@ fn check_service(cluster: &mut Cluster, plan: Plan) -> Result<(Address, usize)> 
 fn common_leader(members: &[Member]) -> Option<(u64, u64)> {
     let leadership = |node: Node| (node.status().leader, node.status().term);
     let mut known = members.iter().map(|member| member.node().map(leadership));
-    let first = known.next()??;
-    (first.0 != 0 && known.all(|other| other == Some(first))).then_some(first)
+    let (leader, term) = known.next()??;
+    let id = leader?.get();
+    let is_common = known.all(|other| other == Some((leader, term)));
+    is_common.then_some((id, term))
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::{StreamExt, stream};
+use metastore_member_id::MemberId;
 use metastore_proto::peerpb::{LeaseRenewRequest, ProposeRequest, ReadIndexRequest, Refusal};
 use parking_lot::Mutex;
 use prost::Message;
@@ -20,7 +21,7 @@ use super::super::*;
 use super::{IDLE_TIMEOUT, index, listen, matched, renewal, request};
 use crate::dial::{Connect, PeerStream};
 use crate::identity::LocalIds;
-use crate::peers::{CHECK_INTERVAL, IncomingPeer, LinkTimeouts, Peers, serve};
+use crate::peers::{CHECK_INTERVAL, IncomingPeer, LinkTimeouts, Peers, RemoteLeader, serve};
 
 const MEMBERS: [u64; 2] = [2, 3];
 /// A quarter of an election timeout of one second.
@@ -79,7 +80,7 @@ impl Network {
             let (server_end, port) = tokio::io::duplex(32 << 10);
             tokio::spawn(forward(client_end, server_end, passes));
             let serve = move |upgrade| peer.clone().serve(upgrade);
-            tokio::spawn(listen(port, other(id), serve));
+            tokio::spawn(listen(port, MemberId::new(other(id)), serve));
             Box::pin(async { Ok(Box::new(client) as Box<dyn PeerStream>) })
         });
         let times = LinkTimeouts {
@@ -88,7 +89,7 @@ impl Network {
         };
         let local = LocalIds {
             cluster: 1,
-            member: id,
+            member: MemberId::new(id),
             process: id,
         };
         Peers::new(local, connect, times, Handle::current())
@@ -117,7 +118,10 @@ impl Network {
             loop {
                 sleep(CHECK_INTERVAL).await;
                 let has_contact = follower.since_heartbeat() < FAILOVER_TIMEOUT;
-                follower.peers.check(Some((2, has_contact)));
+                follower.peers.check(Some(RemoteLeader {
+                    id: MemberId::new(2),
+                    has_contact,
+                }));
                 checked.peers.check(None);
             }
         });
@@ -166,7 +170,7 @@ impl Node {
 
     fn links(&self) -> crate::peers::PeerLinks {
         self.peers
-            .links(other(self.id), &["http://there".to_owned()])
+            .links(MemberId::new(other(self.id)), &["http://there".to_owned()])
     }
 
     async fn renew(&self, id: i64) -> Result<i64, CallError> {
@@ -235,7 +239,7 @@ impl RequestHandler for Node {
         })
     }
 
-    fn connection_ended(&self, _member: u64) -> BoxFuture<'static, ()> {
+    fn connection_ended(&self, _member: MemberId) -> BoxFuture<'static, ()> {
         Box::pin(async {})
     }
 }
@@ -253,7 +257,11 @@ async fn both_members_send_requests_over_one_connection() {
         "one for the log, one for the rest"
     );
     for (id, other) in [(2, 3), (3, 2)] {
-        let counted = network.node(id).peers.metrics(other).expect("a peer");
+        let counted = network
+            .node(id)
+            .peers
+            .metrics(MemberId::new(other))
+            .expect("a peer");
         assert!(counted.active_for().is_some());
         assert!(counted.sent_bytes.get() > 1000 && counted.received_bytes.get() > 1000);
     }
@@ -390,13 +398,16 @@ async fn a_failed_dial_does_not_count_against_a_connected_member() {
     follower.links().control.ping_or_connect();
     for _ in 0..200 {
         sleep(CHECK_INTERVAL).await;
-        assert!(follower.peers.check(Some((2, true))));
+        assert!(follower.peers.check(Some(RemoteLeader {
+            id: MemberId::new(2),
+            has_contact: true
+        })));
     }
-    assert!(follower.peers.active_for(2).is_some());
+    assert!(follower.peers.active_for(MemberId::new(2)).is_some());
     assert_eq!(
         follower
             .peers
-            .metrics(2)
+            .metrics(MemberId::new(2))
             .expect("a peer")
             .send_failures
             .get(),

@@ -1,6 +1,7 @@
 use std::ops::ControlFlow;
 
 use metastore_engine::Kind;
+use metastore_member_id::MemberId;
 use metastore_mvcc::Store;
 use metastore_proto::commandpb::MemberRemove;
 use metastore_proto::requests::put;
@@ -32,8 +33,9 @@ impl Member {
     /// Returns one of three members. Its log has a put of `key`, which will get revision 2, and nothing is applied.
     async fn with_voters(voters: &[u64]) -> Self {
         let member = Self::open(tempfile::tempdir().unwrap());
-        let nodes = BTreeMap::from([1, 2, 3].map(|id| (id, PeerNode::default())));
-        let membership = Membership::new(vec![voters.iter().copied().collect()], nodes).unwrap();
+        let nodes = BTreeMap::from([1, 2, 3].map(|id| (MemberId::new(id), PeerNode::default())));
+        let voters = voters.iter().copied().map(MemberId::new).collect();
+        let membership = Membership::new(vec![voters], nodes).unwrap();
         let (log_id, payload) = (log_id(1, 0), EntryPayload::Membership(membership));
         let entries = vec![Entry { log_id, payload }];
         member.log.append_and_wait(entries).await.unwrap();
@@ -50,7 +52,7 @@ impl Member {
 
     fn survivor(&mut self) -> Survivor<'_> {
         Survivor {
-            id: 1,
+            id: MemberId::new(1),
             log: &mut self.log,
             machine: &mut self.machine,
         }

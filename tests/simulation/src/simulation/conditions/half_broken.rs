@@ -223,7 +223,7 @@ fn revision(member: &Member) -> i64 {
 }
 
 fn has_leader(member: &Member) -> bool {
-    member.node().is_some_and(|node| node.status().leader != 0)
+    member.node().is_some_and(|node| node.status().has_leader())
 }
 
 fn cannot_replicate(member: &Member) -> bool {

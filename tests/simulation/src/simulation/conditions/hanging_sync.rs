@@ -122,7 +122,7 @@ fn start_write(cluster: &Cluster, member: &Member) -> Result<()> {
 }
 
 fn has_leader(member: &Member) -> bool {
-    member.node().is_some_and(|node| node.status().leader != 0)
+    member.node().is_some_and(|node| node.status().has_leader())
 }
 
 fn is_stalled(member: &Member) -> bool {
