@@ -73,7 +73,7 @@ pub(crate) use interpret::next_objects::next_job_pod;
 pub(crate) use interpret::operator_user::{missing_secret, restored_operator_user};
 pub(crate) use interpret::restore::initial_data_objects;
 pub(crate) use interpret::tasks::{
-    active_task, finished_at, history_of, rejection, restore_task, task_state,
+    active_task, finished_at, rejection, restore_task, task_history_of, task_state,
 };
 pub(crate) use read::applied::KnownObjects;
 pub(crate) use read::cache::Caches;

@@ -16,7 +16,7 @@ use metastore_crd::{
 };
 use metastore_plan::build::client_url;
 use metastore_plan::certificates::tls_rollout;
-use metastore_plan::members::history_retention;
+use metastore_plan::members::revision_retention;
 use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::rollout::approval::used_approvals;
 use metastore_plan::status::readiness::Readiness;
@@ -172,7 +172,7 @@ fn status(
         task_history: before.task_history.clone(),
         compaction: before.compaction.clone(),
         // These samples of revisions with their times are needed for a compaction by time.
-        revisions: history_retention::revisions_to_record(observed)
+        revisions: revision_retention::revisions_to_record(observed)
             .into_iter()
             .filter_map(revision_status)
             .collect(),

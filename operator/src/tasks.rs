@@ -20,7 +20,7 @@ use crate::apply::{ignore_not_found, precondition_uid, write_status};
 use crate::arguments::Arguments;
 use crate::conditions::task_conditions;
 use crate::namespace_lease::NamespaceLeases;
-use crate::observe::{created, finished_at, history_of, rejection};
+use crate::observe::{created, finished_at, rejection, task_history_of};
 use crate::runtime::{drive_controller, new_controller};
 
 /// Interval of reconcile passes for an unfinished task. They are needed because the deletion of its
@@ -60,7 +60,7 @@ async fn reconcile(task: Arc<MetaStoreTask>, client: Arc<Client>) -> kube::Resul
     let cluster = clusters.get_opt(&task.spec.cluster_name).await?;
     let cluster = cluster
         .as_ref()
-        .map(|cluster| (created(cluster), history_of(cluster)));
+        .map(|cluster| (created(cluster), task_history_of(cluster)));
 
     // The task has finished and expired. It is deleted only after the task history has recorded its
     // end, so that the same manifest does not run again.

@@ -25,27 +25,26 @@ const MAX_COMPRESSED_BYTES: usize = 16 * 1024;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 /// Start of the comment in the gzip header of a backup. The namespace and the name of the source
 /// cluster follow.
-const ORIGIN_PREFIX: &str = "MetaStore backup of ";
+const COMMENT_PREFIX: &str = "MetaStore backup of ";
 
-/// The source cluster and the time of a backup, which its gzip header contains. "Origin" means
-/// these two in this crate, and not the checksum with which a restored history begins.
+/// The source cluster and the time of a backup, which its gzip header contains.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct BackupOrigin {
+pub(crate) struct BackupHeader {
     /// Namespace and name of the cluster, separated by a slash.
     pub(crate) cluster: String,
     /// The Unix time at which the snapshot was complete. All data in the backup is older.
     pub(crate) time: u32,
 }
 
-impl BackupOrigin {
-    /// Returns the origin from the first bytes of a file, if it contains one.
+impl BackupHeader {
+    /// Returns the header from the first bytes of a file, if it contains one.
     pub(crate) fn read(start: &[u8]) -> Option<Self> {
         let mut decoder = GzDecoder::new(Vec::new());
         decoder.write_all(start).ok()?;
         let header = decoder.header()?;
         let comment = from_utf8(header.comment()?).ok()?;
         Some(Self {
-            cluster: comment.strip_prefix(ORIGIN_PREFIX)?.to_owned(),
+            cluster: comment.strip_prefix(COMMENT_PREFIX)?.to_owned(),
             time: header.mtime(),
         })
     }
@@ -64,14 +63,14 @@ pub(crate) struct FileDigest {
 pub(crate) async fn compress(
     from: &mut (impl AsyncRead + Unpin),
     to: &mut (impl AsyncWrite + Unpin),
-    origin: Option<&BackupOrigin>,
+    header: Option<&BackupHeader>,
 ) -> io::Result<FileDigest> {
-    let mut header = GzBuilder::new();
-    if let Some(origin) = origin {
-        let comment = format!("{ORIGIN_PREFIX}{}", origin.cluster);
-        header = header.comment(comment).mtime(origin.time);
+    let mut gzip = GzBuilder::new();
+    if let Some(header) = header {
+        let comment = format!("{COMMENT_PREFIX}{}", header.cluster);
+        gzip = gzip.comment(comment).mtime(header.time);
     }
-    let mut encoder = header.write(Vec::new(), Compression::new(COMPRESSION_LEVEL));
+    let mut encoder = gzip.write(Vec::new(), Compression::new(COMPRESSION_LEVEL));
 
     let mut hash = Sha256::new();
     let mut bytes = 0;
@@ -200,24 +199,24 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_contains_its_origin_and_can_be_decompressed() {
-        let origin = BackupOrigin {
+    async fn a_file_contains_its_header_and_can_be_decompressed() {
+        let header = BackupHeader {
             cluster: "shop/orders".into(),
             time: 1_797_588_000,
         };
         let bytes = vec![7_u8; 2 * CHUNK_BYTES];
-        for origin in [Some(origin), None] {
+        for header in [Some(header), None] {
             let mut file = Vec::new();
-            compress(&mut &bytes[..], &mut file, origin.as_ref())
+            compress(&mut &bytes[..], &mut file, header.as_ref())
                 .await
                 .unwrap();
             assert!(decompressed(&file, 1000).unwrap() == bytes);
             for start in [200, file.len()] {
-                assert_eq!(BackupOrigin::read(&file[..start]), origin);
+                assert_eq!(BackupHeader::read(&file[..start]), header);
             }
         }
         for other in [&b""[..], b"\x1f", b"\0\0\0\0", b"a snapshot"] {
-            assert_eq!(BackupOrigin::read(other), None);
+            assert_eq!(BackupHeader::read(other), None);
         }
     }
 

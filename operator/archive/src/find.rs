@@ -24,8 +24,8 @@ const MAX_ERROR_CHARS: usize = 300;
 #[derive(clap::Args)]
 pub(crate) struct FindArgs {
     /// Namespace and name of the cluster that was backed up, separated by a slash.
-    #[arg(long)]
-    origin: String,
+    #[arg(long = "origin", value_name = "ORIGIN")]
+    source_cluster: String,
     /// Ignore backups that were taken after this time, in seconds since the Unix epoch.
     #[arg(long)]
     before: Option<i64>,
@@ -40,7 +40,7 @@ pub(crate) struct FindArgs {
 /// also writes the name into the scratch directory, for the restore.
 pub(crate) async fn find(args: &FindArgs, scratch: &Path) -> anyhow::Result<String> {
     let files = args.location.open()?.backups().await?;
-    let (name, note) = select(&files, &args.origin, args.before)
+    let (name, note) = select(&files, &args.source_cluster, args.before)
         .with_context(|| format!("searching {}", args.location.place))?;
     fs::write(scratch.join(RESULT_FILE), &name)?;
 
@@ -67,9 +67,7 @@ fn select(
 ) -> anyhow::Result<(String, Option<String>)> {
     let unreadable = files
         .iter()
-        // `origin` is the source cluster and the time from the file's header, or the error with
-        // which reading it has failed.
-        .filter_map(|file| Some((file, file.origin.as_ref().err()?)));
+        .filter_map(|file| Some((file, file.header.as_ref().err()?)));
     let found = newest(files, cluster, before);
     let Some((last, error)) = unreadable.clone().max_by_key(|(file, _)| file.modified) else {
         return Ok((found?.1, None));
@@ -118,10 +116,10 @@ fn newest(
     before: Option<i64>,
 ) -> anyhow::Result<(u32, String)> {
     let count = files.len();
-    let unknown = files.iter().filter(|file| file.origin == Ok(None)).count();
+    let unknown = files.iter().filter(|file| file.header == Ok(None)).count();
     let backups = files.iter().filter_map(|file| {
-        let origin = file.origin.as_ref().ok()?.as_ref()?;
-        (origin.cluster == cluster).then(|| (origin.time, file.name.clone()))
+        let header = file.header.as_ref().ok()?.as_ref()?;
+        (header.cluster == cluster).then(|| (header.time, file.name.clone()))
     });
     let mut backups: Vec<_> = backups.collect();
     backups.sort_unstable();
@@ -147,14 +145,14 @@ fn newest(
 mod tests {
     use super::*;
     use crate::bucket::BucketArgs;
-    use crate::compression::BackupOrigin;
+    use crate::compression::BackupHeader;
 
     fn backup(name: &str, cluster: &str, time: u32) -> ListedBackup {
         let cluster = cluster.to_owned();
         ListedBackup {
             name: name.to_owned(),
             modified: time.into(),
-            origin: Ok(Some(BackupOrigin { cluster, time })),
+            header: Ok(Some(BackupHeader { cluster, time })),
         }
     }
 
@@ -164,7 +162,7 @@ mod tests {
             let archived = ListedBackup {
                 name: "archived".into(),
                 modified,
-                origin: Err("403\nInvalidObjectState".into()),
+                header: Err("403\nInvalidObjectState".into()),
             };
             let files = [
                 backup("monday", "shop/orders", 10_000),
@@ -203,7 +201,7 @@ mod tests {
                 backup("b", "shop/orders", 200),
                 backup("d", "shop/invoices", 400),
                 ListedBackup {
-                    origin: Ok(None),
+                    header: Ok(None),
                     ..backup("e", "", 500)
                 },
             ]
@@ -233,7 +231,7 @@ mod tests {
             service: BucketArgs::default(),
         };
         let mut args = FindArgs {
-            origin: "shop/orders".into(),
+            source_cluster: "shop/orders".into(),
             before: None,
             report_skipped: true,
             location: directory.clone(),
@@ -242,9 +240,9 @@ mod tests {
         for (name, time) in [("monday.db.gz", 100), ("tuesday.db.gz", 200)] {
             let mut file = directory.clone();
             file.place += name;
-            let origin = backup(name, "shop/orders", time).origin.unwrap();
+            let header = backup(name, "shop/orders", time).header.unwrap();
             let location = file.open().unwrap();
-            location.write(&state, origin.as_ref()).await.unwrap();
+            location.write(&state, header.as_ref()).await.unwrap();
         }
         let changes = volume.path().join("orders/tuesday.changes");
         fs::create_dir(&changes).unwrap();

@@ -8,16 +8,16 @@ use futures::executor::block_on;
 use metastore_fuzzing::{Decoder, directory};
 use tokio::io::sink;
 
-use crate::compression::{BackupOrigin, FileDigest, compress, unpack};
+use crate::compression::{BackupHeader, FileDigest, compress, unpack};
 use crate::metastore::SnapshotStatus;
 use crate::save::{KeysHash, SavedBackup, read_saved};
 
 /// Reads the source cluster from the header of a backup, and decompresses the backup.
 pub const BACKUP: Decoder = Decoder {
     name: "backup",
-    generate: || vec![write_backup(None), write_backup(Some(&origin()))],
+    generate: || vec![write_backup(None), write_backup(Some(&header()))],
     decode: |input| {
-        BackupOrigin::read(input);
+        BackupHeader::read(input);
         block_on(unpack(input, &mut sink())).is_ok()
     },
     // Each compressed byte can stand for a thousand bytes, and a buffer is copied when it grows.
@@ -37,17 +37,17 @@ pub const DESCRIPTION: Decoder = Decoder {
     memory_factor: 20,
 };
 
-fn origin() -> BackupOrigin {
-    BackupOrigin {
+fn header() -> BackupHeader {
+    BackupHeader {
         cluster: "shop/orders".to_owned(),
         time: 1_797_588_000,
     }
 }
 
-fn write_backup(origin: Option<&BackupOrigin>) -> Vec<u8> {
+fn write_backup(header: Option<&BackupHeader>) -> Vec<u8> {
     let content: Vec<u8> = (0..20_000_u32).map(|at| (at / 100) as u8).collect();
     let mut file = Vec::new();
-    block_on(compress(&mut &content[..], &mut file, origin)).expect("compressed");
+    block_on(compress(&mut &content[..], &mut file, header)).expect("compressed");
     file
 }
 

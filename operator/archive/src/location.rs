@@ -21,7 +21,7 @@ use tokio::fs::File;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _, sink};
 
 use crate::bucket::{self, BucketArgs};
-use crate::compression::{BackupOrigin, Decompressor, FileDigest, compress, to_hex};
+use crate::compression::{BackupHeader, Decompressor, FileDigest, compress, to_hex};
 
 /// Size of one part of an upload. Buckets allow 10,000 parts, so a file can have 156 GiB.
 const PART_BYTES: usize = 16 * 1024 * 1024;
@@ -29,7 +29,7 @@ const MAX_CONCURRENT_PARTS: usize = 2;
 /// Suffix of the backups whose header names their source cluster.
 const BACKUP_SUFFIX: &str = ".db.gz";
 /// Number of bytes at the start of a backup that are enough to read that header.
-const ORIGIN_BYTES: u64 = 1024;
+const HEADER_BYTES: u64 = 1024;
 /// Number of files whose headers are read concurrently.
 const MAX_CONCURRENT_READS: usize = 16;
 
@@ -59,7 +59,7 @@ pub(crate) struct ListedBackup {
     pub(crate) modified: i64,
     /// The source cluster and the time from the file's header, if it has them. An error says why
     /// the file cannot be read.
-    pub(crate) origin: Result<Option<BackupOrigin>, String>,
+    pub(crate) header: Result<Option<BackupHeader>, String>,
 }
 
 impl LocationArgs {
@@ -117,19 +117,19 @@ impl BackupLocation {
         sync_file(path).await.with_context(syncing)
     }
 
-    /// Writes a compressed copy of a local file. `origin` is the source cluster and the time for
-    /// its header. Fails if a file exists at this location already.
+    /// Writes a compressed copy of a local file. `header` has the source cluster and the time for
+    /// the copy. Fails if a file exists at this location already.
     pub(crate) async fn write(
         &self,
         from: &Path,
-        origin: Option<&BackupOrigin>,
+        header: Option<&BackupHeader>,
     ) -> anyhow::Result<FileDigest> {
         let exists = self.size().await?.is_some();
         ensure!(!exists, "{} exists already", self.path);
 
         let mut file = File::open(from).await?;
         let mut copy = self.writer();
-        let digest = compress(&mut file, &mut copy, origin).await;
+        let digest = compress(&mut file, &mut copy, header).await;
         self.commit_copy(copy, digest.map_err(Into::into)).await
     }
 
@@ -265,18 +265,18 @@ impl BackupLocation {
             is_backup(&name, file.size).then_some((name, file))
         });
 
-        let origins = files.map(|(name, file)| async move {
-            let start = 0..file.size.min(ORIGIN_BYTES);
+        let headers = files.map(|(name, file)| async move {
+            let start = 0..file.size.min(HEADER_BYTES);
             let start = self.store.get_range(&file.location, start).await;
-            let origin = start.map(|start| BackupOrigin::read(&start));
+            let header = start.map(|start| BackupHeader::read(&start));
             ListedBackup {
                 name,
                 modified: file.last_modified.timestamp(),
-                origin: origin.map_err(|error| error.to_string()),
+                header: header.map_err(|error| error.to_string()),
             }
         });
 
-        let backups = stream::iter(origins).buffer_unordered(MAX_CONCURRENT_READS);
+        let backups = stream::iter(headers).buffer_unordered(MAX_CONCURRENT_READS);
         Ok(backups.collect().await)
     }
 

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::archive_changes::store;
 use crate::changes::ChangeArchive;
-use crate::compression::{BackupOrigin, FileDigest};
+use crate::compression::{BackupHeader, FileDigest};
 use crate::error_message::error_message;
 use crate::location::{BackupLocation, LocationArgs};
 use crate::member::{ClusterArgs, Member, choose_member};
@@ -25,7 +25,7 @@ use crate::metastore::{SnapshotStatus, snapshot_status};
 const RESULT_FILE: &str = "saved.json";
 /// Environment variable with the namespace and the name of the source cluster. Other versions of
 /// this binary ignore an unknown variable, but would reject an unknown argument.
-const ORIGIN_ENV: &str = "METASTORE_ORIGIN";
+const SOURCE_CLUSTER_ENV: &str = "METASTORE_ORIGIN";
 /// The value that stands for the newest revision in a request for a hash. Such a request never
 /// fails because of a compaction.
 const LATEST_REVISION: i64 = 0;
@@ -41,8 +41,8 @@ pub(crate) struct SaveArgs {
     every: Option<u32>,
     /// Namespace and name of the cluster, separated by a slash. The file contains them, so that
     /// `find` can find it.
-    #[arg(long, env = ORIGIN_ENV)]
-    origin: Option<String>,
+    #[arg(long = "origin", value_name = "ORIGIN", env = SOURCE_CLUSTER_ENV)]
+    source_cluster: Option<String>,
     #[command(flatten)]
     location: LocationArgs,
 }
@@ -94,8 +94,8 @@ pub(crate) async fn save_backup(args: &SaveArgs, scratch: &Path) -> anyhow::Resu
     let member = choose_member(&args.cluster).await?;
     let former = location.sync_existing().await?;
 
-    let origin = args.origin.as_deref();
-    let saving = save(&member, &location, former, origin, scratch);
+    let source_cluster = args.source_cluster.as_deref();
+    let saving = save(&member, &location, former, source_cluster, scratch);
     let saved = match args.every {
         // If an interrupted run has written the backup's file, it has also started the change
         // archive, which must not be started again.
@@ -136,7 +136,7 @@ async fn save(
     member: &Member,
     location: &BackupLocation,
     former: Option<u64>,
-    origin: Option<&str>,
+    source_cluster: Option<&str>,
     scratch: &Path,
 ) -> anyhow::Result<SavedBackup> {
     let copy = scratch.join("snapshot.db");
@@ -159,7 +159,10 @@ async fn save(
 
     let digest = match former {
         Some(digest) => digest,
-        None => location.write(&copy, origin_now(origin)?.as_ref()).await?,
+        None => {
+            let header = header_now(source_cluster)?;
+            location.write(&copy, header.as_ref()).await?
+        }
     };
     std::fs::remove_file(&copy)?;
     Ok(SavedBackup::new(content, digest, hash))
@@ -167,10 +170,10 @@ async fn save(
 
 /// Returns the source cluster and the time for the header of a backup whose snapshot is complete
 /// now.
-fn origin_now(cluster: Option<&str>) -> anyhow::Result<Option<BackupOrigin>> {
+fn header_now(cluster: Option<&str>) -> anyhow::Result<Option<BackupHeader>> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
     let time = u32::try_from(now.as_secs())?;
-    Ok(cluster.map(|cluster| BackupOrigin {
+    Ok(cluster.map(|cluster| BackupHeader {
         cluster: cluster.to_owned(),
         time,
     }))

@@ -30,7 +30,7 @@ pub use health::{
 pub use managed::{is_needed_for_former_cluster, is_recreated, scheduled_name};
 pub use retention::expired;
 pub use scheduled::{BackupPhase, ScheduledBackup};
-pub use search::backup_origin;
+pub use search::source_cluster_name;
 pub use superseded::{is_superseded, retry_time};
 
 /// Name of the container that creates a backup.

@@ -10,7 +10,7 @@ use metastore_plan::{ConditionUpdate, Ordinal, Reason, task};
 
 use crate::apply::write_status;
 use crate::conditions::task_conditions;
-use crate::observe::{Observation, active_task, history_of, task_state};
+use crate::observe::{Observation, active_task, task_history_of, task_state};
 
 /// Records in the cluster's status which tasks have run, and the one that is about to. Returns the
 /// cluster with the stored status.
@@ -21,8 +21,8 @@ pub(crate) async fn record_tasks(
 ) -> kube::Result<MetaStoreCluster> {
     let next = active_task(tasks);
     let now = Time(Timestamp::now());
-    let history = history::updated(history_of(&object), tasks, next, &now);
-    if history == history_of(&object) {
+    let history = history::updated(task_history_of(&object), tasks, next, &now);
+    if history == task_history_of(&object) {
         return Ok(object);
     }
     let mut object = object;
@@ -41,7 +41,7 @@ pub(crate) async fn update_task_status(
         return Ok(());
     };
     let now = Time(Timestamp::now());
-    let status = if history::is_recorded(history_of(object), task) {
+    let status = if history::is_recorded(task_history_of(object), task) {
         status(object, observation, task, &now)
     } else {
         unrecorded(task, &now)

@@ -124,7 +124,7 @@ async fn does_not_start_tasks_that_cannot_be_recorded() {
     let can_start = async |drops| {
         let tasks = std::slice::from_ref(&unfinished);
         let cluster = record_tasks(stored.client(drops), stored.cluster(), tasks).await;
-        history::is_recorded(history_of(&cluster.unwrap()), &unfinished)
+        history::is_recorded(task_history_of(&cluster.unwrap()), &unfinished)
     };
     assert!(!can_start(Some("taskHistory")).await);
     assert!(can_start(None).await);

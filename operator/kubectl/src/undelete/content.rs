@@ -13,7 +13,7 @@ use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 use serde_json::{Map, Value, json};
 
-use super::kind::{ObjectId, Origin};
+use super::kind::{Definition, ObjectId};
 use super::state::{Live, PastObject, is_being_deleted};
 
 pub(super) const FIELD_MANAGER: &str = "kubectl-metastore-undelete";
@@ -48,7 +48,7 @@ pub(super) fn marked_copy(past: &PastObject) -> DynamicObject {
     // Only a custom resource keeps its status, because Kubernetes computes that of its own kinds.
     // With its old status, a CronJob would catch up on a schedule that may have run between the
     // past and the deletion.
-    if past.kind.origin != Origin::BuiltIn
+    if past.kind.definition != Definition::BuiltIn
         && let Some(status) = past.object.data.get("status")
     {
         copy.data["status"] = status.clone();
@@ -164,12 +164,12 @@ pub(super) fn missing_owner(past: &DynamicObject, live: &Live) -> Option<ObjectI
 /// when it creates the object. There is no patch if any client has written the copy's status
 /// already.
 pub(super) fn status_patch(past: &PastObject, copy: &DynamicObject) -> Option<Value> {
-    let with_subresource = Origin::Custom {
+    let with_subresource = Definition::Custom {
         has_status_subresource: true,
     };
 
     let mut writers = copy.managed_fields().iter();
-    if past.kind.origin != with_subresource
+    if past.kind.definition != with_subresource
         || !is_unfinished_copy(&past.object, copy)
         || writers.any(|writer| writer.subresource.as_deref() == Some("status"))
     {

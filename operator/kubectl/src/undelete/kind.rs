@@ -13,7 +13,7 @@ pub(super) struct Kind {
     pub(super) resource: ApiResource,
     pub(super) short_names: Vec<String>,
     pub(super) scope: Scope,
-    pub(super) origin: Origin,
+    pub(super) definition: Definition,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -24,7 +24,7 @@ pub(super) enum Scope {
 
 /// Whether Kubernetes or a CustomResourceDefinition defines a kind.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Origin {
+pub(super) enum Definition {
     BuiltIn,
     Custom { has_status_subresource: bool },
 }
@@ -79,7 +79,7 @@ impl Kind {
             resource: ApiResource::from_gvk_with_plural(&kind, plural),
             short_names: Vec::new(),
             scope,
-            origin: Origin::BuiltIn,
+            definition: Definition::BuiltIn,
         }
     }
 
@@ -110,7 +110,7 @@ impl Kind {
     }
 
     pub(super) fn stage(&self) -> Stage {
-        if self.origin != Origin::BuiltIn {
+        if self.definition != Definition::BuiltIn {
             return Stage::CustomResources;
         }
         match self.key() {

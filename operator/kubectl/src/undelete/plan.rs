@@ -11,7 +11,7 @@ use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 
 use super::content::{is_unfinished_copy, marked_copy, remove_addresses, remove_volume};
-use super::kind::{Kind, ObjectId, Origin, Scope, Selector, Stage};
+use super::kind::{Definition, Kind, ObjectId, Scope, Selector, Stage};
 use super::state::{Live, Past, PastObject, is_being_deleted};
 use super::volume::{Volume, find_volume, items, uses_claim};
 
@@ -194,7 +194,9 @@ fn decide(step: &Step<'_>, past: &Past, live: &Live, options: &Options) -> Actio
 
     // A custom resource that stands for one-time work could make its operator do that work again.
     // It is created only if the user names it.
-    if step.past.kind.origin != Origin::BuiltIn && !options.names(&step.past.kind, &step.id.name) {
+    if step.past.kind.definition != Definition::BuiltIn
+        && !options.names(&step.past.kind, &step.id.name)
+    {
         let remedy = "to create it anyway, name it with --only";
         if is_like_a_job(&step.past.object) {
             return Action::Skip(format!(

@@ -8,7 +8,7 @@ use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 use serde_json::Value;
 
-use super::kind::{Kind, ObjectId, Origin, Scope};
+use super::kind::{Definition, Kind, ObjectId, Scope};
 use super::plan::Options;
 use super::server::{Answer, Objects as _, Server};
 use super::state::{Live, Past, PastObject, check_namespace};
@@ -273,7 +273,7 @@ fn custom_kinds(definition: &DynamicObject) -> Vec<Kind> {
     versions.sort_by_key(|version| version["storage"] != true);
     let kinds = versions.into_iter().map(|version| Kind {
         short_names: items(&names["shortNames"]).map(text).collect(),
-        origin: Origin::Custom {
+        definition: Definition::Custom {
             has_status_subresource: !version["subresources"]["status"].is_null(),
         },
         ..Kind::built_in(

@@ -10,7 +10,9 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use metastore_crd::{BackupSource, Destination, MetaStoreBackup, MetaStoreCluster, MetaStoreTask};
 
 use super::managed::scheduled_time;
-use super::{backup_destination, backup_origin, file_in, has_succeeded, location, source_location};
+use super::{
+    backup_destination, file_in, has_succeeded, location, source_cluster_name, source_location,
+};
 use crate::{BackupSearch, ConditionUpdate};
 
 /// Maximum number of kept backups that the condition of a schedule names.
@@ -147,11 +149,12 @@ impl BackupReference {
         // These are the successful backups of the source cluster that are in the directory, and may
         // be early enough.
         found.retain(|backup| {
-            let origin = backup_origin(namespace_of(&backup.metadata), &backup.spec.cluster_name);
+            let source_cluster =
+                source_cluster_name(namespace_of(&backup.metadata), &backup.spec.cluster_name);
             let own = location(&backup_destination(backup));
             let name = own.rsplit('/').next().unwrap_or_default();
             has_succeeded(backup.status.as_ref()) == Some(true)
-                && origin == search.origin
+                && source_cluster == search.source_cluster
                 && self.is_file_of(&location(&file_in(directory, name)), backup)
                 && earliest_time(backup) <= before
         });

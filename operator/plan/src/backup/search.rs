@@ -18,13 +18,13 @@ impl BackupSearch {
         let until = source.until.as_ref().and_then(|until| until.time.as_ref());
         let times = newest.before.iter().chain(until);
         Some(Self {
-            origin: backup_origin(namespace, &newest.cluster_name),
+            source_cluster: source_cluster_name(namespace, &newest.cluster_name),
             before: times.map(|time| time.0.as_second()).min(),
         })
     }
 }
 
 /// Returns how a backup names the cluster that it was created from.
-pub fn backup_origin(namespace: &str, cluster: &str) -> String {
+pub fn source_cluster_name(namespace: &str, cluster: &str) -> String {
     format!("{namespace}/{cluster}")
 }

@@ -30,7 +30,7 @@ use crate::backup::change_archive::ChangeArchive;
 use crate::backup::job::{REQUEST_ANNOTATION, SETTINGS_ANNOTATION};
 use crate::backup::{
     FIND_CONTAINER, REMOVE_CONTAINER, RESTORE_CONTAINER, SAVE_CONTAINER, VERIFY_CONTAINER,
-    backup_destination, backup_origin,
+    backup_destination, source_cluster_name,
 };
 use crate::names::{VOLUME_CONTAINER, secrets};
 use crate::{BackupFile, ClusterObject, JobInputs, Ordinal};
@@ -153,10 +153,10 @@ pub fn save(cluster: &ClusterObject, backup: &MetaStoreBackup, members: &[String
 
     let (mut arguments, mut access) = member_arguments(cluster, SAVE_CONTAINER, &file, members);
     // This is an environment variable, because an older image would reject an unknown argument.
-    let origin = backup_origin(&cluster.namespace, &cluster.name);
+    let source_cluster = source_cluster_name(&cluster.namespace, &cluster.name);
     access
         .env
-        .push(json!({ "name": "METASTORE_ORIGIN", "value": origin }));
+        .push(json!({ "name": "METASTORE_ORIGIN", "value": source_cluster }));
     arguments.extend(change_archive::interval_argument(backup));
     let save = container(cluster, SAVE_CONTAINER, arguments, &access);
 
@@ -257,7 +257,7 @@ fn find_container(
     let before = search.before.map(|time| format!("--before={time}"));
     let arguments = [
         FIND_CONTAINER.to_owned(),
-        format!("--origin={}", search.origin),
+        format!("--origin={}", search.source_cluster),
     ];
     let arguments = arguments.into_iter().chain(before);
     let mut container = container(cluster, FIND_CONTAINER, arguments, access);

@@ -16,7 +16,7 @@ use crate::{Health, Member, ObservedCluster, Ordinal, Reason};
 
 /// Why a stranded member keeps its volume.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Obstacle {
+enum KeepReason {
     /// The other members are no healthy quorum.
     NoHealthyQuorum,
     /// The member responds although it should be unable to run.
@@ -34,14 +34,14 @@ enum Obstacle {
 
 /// Returns whether a stranded member and its volume may be given up now.
 pub(crate) fn can_leave(stranded: Stranded<'_>) -> bool {
-    obstacle(stranded).is_none()
+    keep_reason(stranded).is_none()
 }
 
 /// Returns whether a stranded member and its volume will be given up without an action of a user.
 pub(crate) fn will_leave(stranded: Stranded<'_>) -> bool {
     matches!(
-        obstacle(stranded),
-        None | Some(Obstacle::TooEarly | Obstacle::NotItsTurn)
+        keep_reason(stranded),
+        None | Some(KeepReason::TooEarly | KeepReason::NotItsTurn)
     )
 }
 
@@ -59,10 +59,10 @@ pub(crate) fn is_abandoned(observed: &ObservedCluster, ordinal: Ordinal) -> bool
 
 /// Returns the first reason for which the member keeps its volume; `None` if it may be given up
 /// now.
-fn obstacle(stranded: Stranded<'_>) -> Option<Obstacle> {
+fn keep_reason(stranded: Stranded<'_>) -> Option<KeepReason> {
     let observed = stranded.observed;
     if stranded.responds() {
-        return Some(Obstacle::StillResponds);
+        return Some(KeepReason::StillResponds);
     }
 
     let is_healthy =
@@ -70,24 +70,24 @@ fn obstacle(stranded: Stranded<'_>) -> Option<Obstacle> {
     // A misplaced member that only waits for its turn (`is_queued`) is not reported as lacking a
     // quorum. The stability of the others is checked below for it, too.
     if !stranded.is_queued() && !stranded.has_quorum_beside(is_healthy) {
-        return Some(Obstacle::NoHealthyQuorum);
+        return Some(KeepReason::NoHealthyQuorum);
     }
     if let Some(shortage) = stranded.shortage() {
-        return Some(Obstacle::Lacks(shortage));
+        return Some(KeepReason::Lacks(shortage));
     }
 
     if stranded.delay().is_none() {
-        return Some(Obstacle::NotRequested);
+        return Some(KeepReason::NotRequested);
     }
     if !is_due(observed, stranded.ordinal) {
-        return Some(Obstacle::TooEarly);
+        return Some(KeepReason::TooEarly);
     }
 
     let is_stable = stranded.has_quorum_beside(|voter| {
         is_stable_member(observed, voter) || counts_despite_damage(stranded, voter)
     });
     if !is_stable || !is_next(stranded) {
-        return Some(Obstacle::NotItsTurn);
+        return Some(KeepReason::NotItsTurn);
     }
     None
 }
@@ -150,26 +150,26 @@ pub(crate) fn describe(stranded: Stranded<'_>) -> (Reason, String) {
 /// Returns the second part of the message, which says what happens next.
 fn consequence(stranded: Stranded<'_>) -> String {
     let observed = stranded.observed;
-    match obstacle(stranded) {
-        None | Some(Obstacle::NotItsTurn | Obstacle::TooEarly) => {
+    match keep_reason(stranded) {
+        None | Some(KeepReason::NotItsTurn | KeepReason::TooEarly) => {
             let time = deletion_time(observed, stranded.ordinal);
             let time = time.unwrap_or(observed.maintenance.now);
             deletion_message(observed, stranded.ordinal, time)
         }
-        Some(Obstacle::StillResponds) => "the member still responds".into(),
-        Some(Obstacle::NoHealthyQuorum) => {
+        Some(KeepReason::StillResponds) => "the member still responds".into(),
+        Some(KeepReason::NoHealthyQuorum) => {
             "it is not replaced without a healthy quorum of other members".into()
         }
-        Some(Obstacle::Lacks(Shortage::Node)) => {
+        Some(KeepReason::Lacks(Shortage::Node)) => {
             let advice = no_node_advice(observed, stranded.ordinal);
             format!("no other node can run it, so {advice}")
         }
-        Some(Obstacle::Lacks(Shortage::Volume)) => {
+        Some(KeepReason::Lacks(Shortage::Volume)) => {
             "its hand-made volume is kept, because no free one is on a node that can run it, so bring back the node with the \
              volume, or create a PersistentVolume of the same class on such a node"
                 .into()
         }
-        Some(Obstacle::NotRequested) => match ineffective_delay_message(observed) {
+        Some(KeepReason::NotRequested) => match ineffective_delay_message(observed) {
             Some(warning) => format!("{}; {warning}", advice(stranded)),
             None => advice(stranded),
         },

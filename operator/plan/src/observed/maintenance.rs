@@ -38,7 +38,7 @@ pub struct MaintenanceState {
     /// The operator's last compaction.
     pub compacted: Option<RevisionAt>,
     /// Samples of the cluster's revision, the oldest first. See
-    /// `members::history_retention::revisions_to_record`.
+    /// `members::revision_retention::revisions_to_record`.
     pub revisions: Vec<RevisionAt>,
 }
 

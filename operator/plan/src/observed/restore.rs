@@ -62,7 +62,7 @@ pub struct BackupFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupSearch {
     /// Namespace and name of the cluster that was backed up, separated by a slash.
-    pub origin: String,
+    pub source_cluster: String,
     /// The Unix time after which backups are ignored.
     pub before: Option<i64>,
 }

@@ -7,7 +7,7 @@ use crate::certificates::{issuer_change, tls_rollout};
 use crate::members::alarm::{CorruptionVerdict, resolve_corruption};
 use crate::members::departure::is_abandoned;
 use crate::members::halted_member;
-use crate::members::history_retention::max_compact_revision;
+use crate::members::revision_retention::max_compact_revision;
 use crate::observed::is_data_being_replaced;
 use crate::rules::Rule;
 use crate::volumes::copied::is_copy;

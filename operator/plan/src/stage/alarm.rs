@@ -7,7 +7,7 @@ use super::rolling_update::restart_failed_pods;
 use crate::members::alarm::{
     CorruptionVerdict, active_alarms, has_quota_headroom, resolve_corruption,
 };
-use crate::members::history_retention;
+use crate::members::revision_retention;
 use crate::proposals::{defragment_one, remove, scale};
 use crate::{Alarm, AlarmKind, Member, ObservedCluster, Plan, Reason, Step};
 
@@ -70,7 +70,7 @@ fn free_quota(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
     let reason = Reason::NoSpace;
 
     if !has_quota_headroom(observed) {
-        let Some(revision) = history_retention::max_compact_revision(observed) else {
+        let Some(revision) = revision_retention::max_compact_revision(observed) else {
             return Vec::new();
         };
         let is_compacted = maintenance

@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 use metastore_crd::{AutoCompaction, CompactionMode};
-use metastore_plan::members::history_retention;
+use metastore_plan::members::revision_retention;
 use metastore_plan::{Alarm, AlarmKind, DataHash, ObservedCluster, RevisionAt};
 
 use crate::checks::{check_degraded, check_observed};
@@ -82,7 +82,7 @@ fn compaction_by_time_needs_known_revisions() {
         let mut observed = observed.clone();
         observed.cluster.spec.auto_compaction =
             auto_compaction(CompactionMode::Periodic, retention);
-        history_retention::max_compact_revision(&observed)
+        revision_retention::max_compact_revision(&observed)
     };
     assert_eq!(limit(&observed, "1h"), None);
     let sample = |revision, ago| RevisionAt {
@@ -100,23 +100,23 @@ fn compaction_by_time_needs_known_revisions() {
 #[test]
 fn ten_revisions_are_recorded_in_each_retention_period() {
     let mut observed = with_space_alarm(1000);
-    assert!(history_retention::revisions_to_record(&observed).is_empty());
+    assert!(revision_retention::revisions_to_record(&observed).is_empty());
     observed.cluster.spec.auto_compaction = auto_compaction(CompactionMode::Periodic, "1h");
     let mut most = 0;
     for minute in 0..600 {
         observed.maintenance.now = NOW + minute * 60;
         observed.maintenance.revision = 500 + minute;
-        observed.maintenance.revisions = history_retention::revisions_to_record(&observed);
+        observed.maintenance.revisions = revision_retention::revisions_to_record(&observed);
         most = most.max(observed.maintenance.revisions.len());
     }
     assert_eq!(most, 11);
-    let limit = history_retention::max_compact_revision(&observed).unwrap();
+    let limit = revision_retention::max_compact_revision(&observed).unwrap();
     assert!((1033..=1039).contains(&limit), "{limit} was an hour ago");
     // Without writes the samples do not change, except that old ones are removed.
     observed.maintenance.now += 7200;
     let last = observed.maintenance.revisions.last().copied();
     observed.maintenance.revision = last.unwrap().revision;
-    let revisions = history_retention::revisions_to_record(&observed);
+    let revisions = revision_retention::revisions_to_record(&observed);
     assert_eq!(revisions, Vec::from_iter(last));
 }
 

@@ -53,7 +53,7 @@ fn finished(mut task: MetaStoreTask, succeeded: &str) -> MetaStoreTask {
 }
 
 /// Returns the history of a cluster that has finished this task.
-fn history_of(task: &MetaStoreTask) -> Vec<TaskRecord> {
+fn task_history_of(task: &MetaStoreTask) -> Vec<TaskRecord> {
     let history = after_start(task);
     let finished_task = finished(started(task.clone()), "True");
     updated(&history, &[finished_task], None, &now())
@@ -72,7 +72,7 @@ fn after_start(task: &MetaStoreTask) -> Vec<TaskRecord> {
 fn no_task_runs_twice_when_it_is_applied_again() {
     for kind in KINDS {
         let first = created("monday", "1", kind);
-        let history = history_of(&first);
+        let history = task_history_of(&first);
         assert_eq!(repeated(&history, &first), None, "{kind}");
         let second = created("monday", "2", kind);
         assert!(repeated(&history, &second).is_some(), "{kind}");
@@ -91,7 +91,7 @@ fn a_task_that_has_run_reports_when_and_how_to_run_it_again() {
     let first = created("back-to-monday", "1", RESTORE);
     let second = created("back-to-monday", "2", RESTORE);
     check(
-        &history_of(&first),
+        &task_history_of(&first),
         &second,
         expect![
             "Some(true) AlreadyRun: nothing was done: back-to-monday has already run with this spec, and succeeded at 2026-12-16T03:05:00Z; to run it again, create it with another name or ask for something else in its spec"
@@ -123,7 +123,7 @@ fn a_task_that_has_run_reports_when_and_how_to_run_it_again() {
 
 #[test]
 fn a_task_with_another_name_or_another_request_runs() {
-    let history = history_of(&created("monday", "1", RESTORE));
+    let history = task_history_of(&created("monday", "1", RESTORE));
     let runs =
         |name: &str, request: &str| repeated(&history, &created(name, "2", request)).is_none();
     assert!(runs("tuesday", RESTORE));
@@ -141,7 +141,7 @@ fn a_task_with_another_name_or_another_request_runs() {
 #[test]
 fn the_hash_of_a_request_never_changes() {
     let hashes = KINDS.map(|kind| {
-        history_of(&created("monday", "1", kind))[0]
+        task_history_of(&created("monday", "1", kind))[0]
             .spec_hash
             .clone()
     });
@@ -249,7 +249,7 @@ fn many(first: usize, count: usize, request: &str) -> Vec<MetaStoreTask> {
 #[test]
 fn no_harmless_task_displaces_a_destructive_one() {
     let restore = created("monday", "1", RESTORE);
-    let mut history = history_of(&restore);
+    let mut history = task_history_of(&restore);
     for first in [0, 100, 200, 300, 400] {
         let tasks = many(first, 100, "defragment: {}");
         history = updated(&history, &tasks, None, &now());
@@ -289,7 +289,7 @@ fn the_history_is_bounded_and_a_destructive_task_that_it_cannot_hold_is_not_dele
 #[test]
 fn the_record_of_a_manifest_that_is_still_applied_is_retained() {
     let restore = || created("monday", "1", RESTORE);
-    let mut history = history_of(&restore());
+    let mut history = task_history_of(&restore());
     // The object is created again every week, and other tasks have run in between.
     for week in 0..10 {
         let mut tasks = vec![finished(

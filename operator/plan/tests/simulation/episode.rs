@@ -30,7 +30,7 @@ use rand::{RngExt as _, SeedableRng as _};
 
 use crate::common::{cluster, new_cluster, new_task};
 use crate::template;
-use crate::world::initial_restore::Origin;
+use crate::world::initial_restore::InitialData;
 use crate::world::{Moment, SimulatedMember, Violation, World};
 pub(crate) use interruption::{CrashPoint, Interruptions};
 
@@ -85,7 +85,7 @@ pub(crate) fn run(
     if seed % 4 == 1 && conditions == Conditions::Interrupted {
         episode.observed.cluster.spec = serde_yaml::from_str(MIGRATED).unwrap();
         episode.observed.cluster.switch_over = true;
-        episode.world.origin = Origin::MigrationPending;
+        episode.world.initial_data = InitialData::MigrationPending;
     }
     let result = episode.run_all(rounds);
     result.map_err(|violation| episode.describe(&violation))?;

@@ -122,7 +122,7 @@ pub(crate) struct World {
     /// The volume into which a backup was restored before the bootstrap.
     restored: Option<u64>,
     /// The initial data.
-    pub(crate) origin: initial_restore::Origin,
+    pub(crate) initial_data: initial_restore::InitialData,
     /// The Job that restores the initial data.
     pub(crate) initial_job: initial_restore::InitialJob,
     /// Results of the Jobs for an in-place restore.

@@ -25,7 +25,7 @@ pub(crate) fn rejection(
 }
 
 /// Returns the tasks that the status of a cluster records.
-pub(crate) fn history_of(cluster: &MetaStoreCluster) -> &[TaskRecord] {
+pub(crate) fn task_history_of(cluster: &MetaStoreCluster) -> &[TaskRecord] {
     let status = cluster.status.as_ref();
     status.map_or(&[], |status| &status.task_history)
 }

@@ -4,7 +4,7 @@ use kube::ResourceExt as _;
 use kube::core::DynamicObject;
 use serde_json::{Value, json};
 
-use crate::undelete::kind::{Kind, ObjectId, Origin, Scope};
+use crate::undelete::kind::{Definition, Kind, ObjectId, Scope};
 use crate::undelete::state::{Live, Past, PastObject};
 
 pub(super) fn kind(name: &str) -> Kind {
@@ -19,7 +19,7 @@ pub(super) fn kind(name: &str) -> Kind {
     let plural = format!("{}s", name.to_lowercase());
     let mut kind = Kind::built_in(api_version, name, &plural, Scope::Namespace);
     if api_version == "example.com/v1" {
-        kind.origin = Origin::Custom {
+        kind.definition = Definition::Custom {
             has_status_subresource: true,
         };
     }

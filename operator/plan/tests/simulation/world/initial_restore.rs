@@ -8,7 +8,7 @@ use crate::common::archive;
 
 /// Source of the initial data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum InitialData {
     /// A backup, if there is any initial data.
     #[default]
     Backup,
@@ -33,12 +33,12 @@ const WRITES: u64 = 5;
 impl World {
     /// Returns what the operator observes.
     pub(crate) fn restoration(&self) -> RestoreProgress {
-        match (self.restored, self.origin) {
+        match (self.restored, self.initial_data) {
             (Some(volume), _) => RestoreProgress::Done(volume.to_string()),
             _ if self.initial_job.blocked.is_some() => RestoreProgress::Running,
-            (None, Origin::Backup) => RestoreProgress::Ready(archive()),
-            (None, Origin::MigrationPending) => RestoreProgress::MigrationPending,
-            (None, Origin::Migrating) => RestoreProgress::Migrating(MigrationPod {
+            (None, InitialData::Backup) => RestoreProgress::Ready(archive()),
+            (None, InitialData::MigrationPending) => RestoreProgress::MigrationPending,
+            (None, InitialData::Migrating) => RestoreProgress::Migrating(MigrationPod {
                 pod: Some("follower".into()),
                 ..MigrationPod::default()
             }),
@@ -53,10 +53,10 @@ impl World {
             self.claim(0, self.storage);
             return;
         }
-        match self.origin {
-            Origin::Backup => self.fill_first_volume(),
-            Origin::MigrationPending => self.origin = Origin::Migrating,
-            Origin::Migrating => {}
+        match self.initial_data {
+            InitialData::Backup => self.fill_first_volume(),
+            InitialData::MigrationPending => self.initial_data = InitialData::Migrating,
+            InitialData::Migrating => {}
         }
     }
 

@@ -4,7 +4,7 @@
 use metastore_plan::RecordedState;
 
 use super::World;
-use super::initial_restore::Origin;
+use super::initial_restore::InitialData;
 
 /// Number of passes for which pods of a deleted cluster still run.
 const TERMINATION_PASSES: u32 = 3;
@@ -64,9 +64,11 @@ impl World {
             set_version: former.set_version,
             record: former.record,
             record_version: former.record_version,
-            origin: match former.origin {
-                Origin::Backup => Origin::Backup,
-                Origin::MigrationPending | Origin::Migrating => Origin::MigrationPending,
+            initial_data: match former.initial_data {
+                InitialData::Backup => InitialData::Backup,
+                InitialData::MigrationPending | InitialData::Migrating => {
+                    InitialData::MigrationPending
+                }
             },
             issuer: former.issuer,
             storage: former.storage,

@@ -16,7 +16,7 @@ const SAMPLES_PER_PERIOD: i64 = 10;
 const MIN_SAMPLE_INTERVAL: i64 = 30;
 
 /// What `spec.autoCompaction` retains.
-enum HistoryRetention {
+enum RevisionRetention {
     Revisions(i64),
     Seconds(i64),
 }
@@ -24,22 +24,24 @@ enum HistoryRetention {
 /// Parses `autoCompaction`; `None` if it is absent, invalid or not positive. It has the meaning of
 /// the members' flags (`server/src/config/compaction.rs`): a number without a unit is a number of
 /// revisions, or of hours.
-fn history_retention(spec: &MetaStoreClusterSpec) -> Option<HistoryRetention> {
+fn revision_retention(spec: &MetaStoreClusterSpec) -> Option<RevisionRetention> {
     let compaction = spec.auto_compaction.as_ref()?;
     let text = &compaction.retention;
     let number = compaction.retention.parse::<i64>();
     let amount = match (compaction.mode, number) {
-        (CompactionMode::Revision, number) => HistoryRetention::Revisions(number.ok()?),
+        (CompactionMode::Revision, number) => RevisionRetention::Revisions(number.ok()?),
         (CompactionMode::Periodic, Ok(hours)) => {
-            HistoryRetention::Seconds(hours.checked_mul(3600)?)
+            RevisionRetention::Seconds(hours.checked_mul(3600)?)
         }
         (CompactionMode::Periodic, Err(_)) => {
-            HistoryRetention::Seconds(text.parse::<SignedDuration>().ok()?.as_secs())
+            RevisionRetention::Seconds(text.parse::<SignedDuration>().ok()?.as_secs())
         }
     };
 
     match amount {
-        HistoryRetention::Revisions(count) | HistoryRetention::Seconds(count) if count <= 0 => None,
+        RevisionRetention::Revisions(count) | RevisionRetention::Seconds(count) if count <= 0 => {
+            None
+        }
         amount => Some(amount),
     }
 }
@@ -48,9 +50,9 @@ fn history_retention(spec: &MetaStoreClusterSpec) -> Option<HistoryRetention> {
 /// recorded samples are too recent.
 pub fn max_compact_revision(observed: &ObservedCluster) -> Option<i64> {
     let maintenance = &observed.maintenance;
-    let limit = match history_retention(&observed.cluster.spec)? {
-        HistoryRetention::Revisions(count) => maintenance.revision - count,
-        HistoryRetention::Seconds(period) => {
+    let limit = match revision_retention(&observed.cluster.spec)? {
+        RevisionRetention::Revisions(count) => maintenance.revision - count,
+        RevisionRetention::Seconds(period) => {
             let old = maintenance
                 .revisions
                 .iter()
@@ -69,7 +71,8 @@ pub fn max_compact_revision(observed: &ObservedCluster) -> Option<i64> {
 /// revision of one retention period ago. The list is empty if the retention is not based on time.
 pub fn revisions_to_record(observed: &ObservedCluster) -> Vec<RevisionAt> {
     let maintenance = &observed.maintenance;
-    let Some(HistoryRetention::Seconds(period)) = history_retention(&observed.cluster.spec) else {
+    let Some(RevisionRetention::Seconds(period)) = revision_retention(&observed.cluster.spec)
+    else {
         return Vec::new();
     };
 
