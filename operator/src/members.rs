@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::join_all;
+use metastore_plan::MemberId;
 use metastore_proto::etcdserverpb::auth_client::AuthClient;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient;
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -110,21 +111,21 @@ impl MemberClient {
         .await
     }
 
-    pub(crate) async fn promote(&self, id: u64) -> Result<(), Status> {
-        let request = MemberPromoteRequest { id };
+    pub(crate) async fn promote(&self, id: MemberId) -> Result<(), Status> {
+        let request = MemberPromoteRequest { id: id.get() };
         self.change_membership(|mut cluster| async move { cluster.member_promote(request).await })
             .await
     }
 
-    pub(crate) async fn remove(&self, id: u64) -> Result<(), Status> {
-        let request = MemberRemoveRequest { id };
+    pub(crate) async fn remove(&self, id: MemberId) -> Result<(), Status> {
+        let request = MemberRemoveRequest { id: id.get() };
         self.change_membership(|mut cluster| async move { cluster.member_remove(request).await })
             .await
     }
 
-    pub(crate) async fn update(&self, id: u64, peer_url: &str) -> Result<(), Status> {
+    pub(crate) async fn update(&self, id: MemberId, peer_url: &str) -> Result<(), Status> {
         let request = &MemberUpdateRequest {
-            id,
+            id: id.get(),
             peer_urls: vec![peer_url.to_owned()],
         };
         self.change_membership(
@@ -135,13 +136,15 @@ impl MemberClient {
 
     /// Transfers leadership. Only the leader can do that, so each member is tried until one
     /// succeeds.
-    pub(crate) async fn move_leader(&self, to: u64) -> Result<(), Status> {
+    pub(crate) async fn move_leader(&self, to: MemberId) -> Result<(), Status> {
         let mut failures = Failures::default();
         for url in &self.urls {
             let response = async {
                 let mut maintenance = MaintenanceClient::new(self.connect(url).await?);
                 maintenance
-                    .move_leader(MoveLeaderRequest { target_id: to })
+                    .move_leader(MoveLeaderRequest {
+                        target_id: to.get(),
+                    })
                     .await
             };
             match response.await {

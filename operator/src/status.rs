@@ -21,7 +21,7 @@ use metastore_plan::names::CLUSTER_LABEL;
 use metastore_plan::rollout::approval::used_approvals;
 use metastore_plan::status::readiness::Readiness;
 use metastore_plan::{
-    Health, Member, ObservedCluster, Plan, Pod, RestoreProgress, Step, conditions,
+    Health, Member, MemberId, ObservedCluster, Plan, Pod, RestoreProgress, Step, conditions,
     current_operation, rollout, serving_members,
 };
 
@@ -384,7 +384,7 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
             ordinal_of(observation, *member)
         }
         Step::TransferLeadership { to, .. } => ordinal_of(observation, *to),
-        Step::DisarmAlarm { alarm } => ordinal_of(observation, alarm.member),
+        Step::DisarmAlarm { alarm } => ordinal_of(observation, alarm.member?),
         Step::RecordSurvivor { survivor, .. }
         | Step::CreateIsolationPod { survivor }
         | Step::RecordRecovery { survivor } => Some(*survivor),
@@ -417,7 +417,7 @@ pub(crate) fn member_of(observation: &Observation, step: &Step) -> Option<String
     ordinal.map(|ordinal| observation.observed.name_of(ordinal))
 }
 
-fn ordinal_of(observation: &Observation, id: u64) -> Option<i32> {
+fn ordinal_of(observation: &Observation, id: MemberId) -> Option<i32> {
     let mut members = observation.observed.members.iter().flatten();
     Some(members.find(|member| member.id == id)?.ordinal)
 }

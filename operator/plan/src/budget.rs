@@ -10,7 +10,7 @@
 use serde::Serialize;
 
 use crate::quorum::quorum_size;
-use crate::{Health, Member, ObservedCluster, Ordinal, Pod, VolumeContent};
+use crate::{Health, Member, MemberId, ObservedCluster, Ordinal, Pod, VolumeContent};
 
 /// The fields of the disruption budget that depend on the state of the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum UnreadyPods {
 
 /// Returns the budget until the next reconcile pass. `removed` is a member that will be removed
 /// before that pass.
-pub fn budget(observed: &ObservedCluster, removed: Option<u64>) -> Budget {
+pub fn budget(observed: &ObservedCluster, removed: Option<MemberId>) -> Budget {
     let min_available = match observed.members {
         Some(_) => min_available_with_quorum(observed, removed),
         None => min_available_without_quorum(observed),
@@ -55,7 +55,7 @@ pub fn is_short(observed: &ObservedCluster) -> bool {
 /// operator checks them directly before the removal, because one may have been evicted since the
 /// observation. These are all pods except that member's own pod and those that are terminating
 /// already.
-pub fn other_pods(observed: &ObservedCluster, removed: u64) -> impl Iterator<Item = &str> {
+pub fn other_pods(observed: &ObservedCluster, removed: MemberId) -> impl Iterator<Item = &str> {
     let removed_ordinal = observed.member_by_id(removed).map(|member| member.ordinal);
     let pods = observed.pods.iter();
     pods.filter(move |(ordinal, pod)| Some(**ordinal) != removed_ordinal && !pod.is_terminating)
@@ -78,7 +78,7 @@ fn unready_pods(observed: &ObservedCluster) -> UnreadyPods {
 }
 
 /// Returns how many pods must stay ready, according to the members that a quorum has reported.
-fn min_available_with_quorum(observed: &ObservedCluster, removed: Option<u64>) -> usize {
+fn min_available_with_quorum(observed: &ObservedCluster, removed: Option<MemberId>) -> usize {
     let remaining: Vec<&Member> = observed
         .known_members()
         .filter(|member| Some(member.id) != removed)

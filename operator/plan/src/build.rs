@@ -32,7 +32,7 @@ use serde_json::{Value, json};
 
 use crate::budget::budget;
 use crate::names::{CLUSTER_LABEL, peer_domain};
-use crate::{ClusterObject, ObservedCluster, Ordinal, PlanInput};
+use crate::{ClusterObject, MemberId, ObservedCluster, Ordinal, PlanInput};
 
 pub(crate) use cert_manager::competing_certificate_objects;
 pub use cert_manager::{certificate_issuer, certificate_objects, user_certificate_object};
@@ -93,7 +93,10 @@ pub fn desired_objects(observed: &ObservedCluster) -> Vec<Value> {
 /// Returns the disruption budget to apply before this member is removed; `None` if it equals the
 /// current budget. The result is also `None` if the API server has just rejected the budget,
 /// because repairs must not wait for it.
-pub fn budget_after_removal<'a>(input: impl Into<PlanInput<'a>>, member: u64) -> Option<Value> {
+pub fn budget_after_removal<'a>(
+    input: impl Into<PlanInput<'a>>,
+    member: MemberId,
+) -> Option<Value> {
     let input @ PlanInput { observed, .. } = input.into();
     let is_same = budget(observed, Some(member)) == budget(observed, None);
     let budget = service::disruption_budget(observed, Some(member));

@@ -46,6 +46,7 @@ pub mod writes;
 
 pub use input::{PlanInput, Rejections};
 pub use members::serving::serving_members;
+pub use metastore_member_id::MemberId;
 pub use observed::{
     AcceptedSchemes, Alarm, AlarmKind, BackupFile, BackupJob, BackupSearch, Claim, ClusterObject,
     ConflictCause, ContainerResult, Countdown, Damage, DataHash, DatabaseSize, DiskUsage,

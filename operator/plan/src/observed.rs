@@ -16,6 +16,7 @@ mod tls;
 use std::collections::{BTreeMap, BTreeSet};
 
 use metastore_crd::{MetaStoreClusterSpec, RolloutStatus, TaskRecord};
+use metastore_member_id::MemberId;
 
 pub use conflict::{ConflictCause, ObjectConflict};
 pub use countdown::Countdown;
@@ -219,7 +220,7 @@ pub struct VolumeIdentity {
 /// A member, as the cluster's own list of members describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    pub id: u64,
+    pub id: MemberId,
     /// The ordinal in the member's peer URL.
     pub ordinal: Ordinal,
     pub is_learner: bool,
@@ -281,7 +282,7 @@ impl ObservedCluster {
         self.members.iter().flatten()
     }
 
-    pub(crate) fn member_by_id(&self, id: u64) -> Option<&Member> {
+    pub(crate) fn member_by_id(&self, id: MemberId) -> Option<&Member> {
         self.known_members().find(|member| member.id == id)
     }
 

@@ -12,7 +12,7 @@ use std::fmt;
 
 use metastore_crd::{FailedTemplate, IssuerPhase};
 
-use crate::{Alarm, Ordinal};
+use crate::{Alarm, MemberId, Ordinal};
 
 pub use condition::ConditionUpdate;
 pub use job_change::{JobAction, JobChange};
@@ -43,15 +43,15 @@ pub enum Step {
     /// Add the next member of an ordinal. It does not vote yet.
     AddLearner { ordinal: Ordinal },
     /// Promote a learner to a voter.
-    PromoteLearner { member: u64 },
+    PromoteLearner { member: MemberId },
     /// Remove a member from the cluster.
-    RemoveMember { member: u64 },
+    RemoveMember { member: MemberId },
     /// Change a member's peer URL to `https`.
-    UpdatePeerUrl { ordinal: Ordinal, member: u64 },
+    UpdatePeerUrl { ordinal: Ordinal, member: MemberId },
     /// Start the next phase of a change to another issuer of certificates, or end the change.
     ChangeIssuer { phase: Option<IssuerPhase> },
     /// Transfer leadership between the members with these IDs.
-    TransferLeadership { from: u64, to: u64 },
+    TransferLeadership { from: MemberId, to: MemberId },
     /// Change the number of pods. They start at the ordinal 0.
     Scale { from: i32, to: i32 },
     /// Delete the volume of an ordinal, and its pod if it has one.

@@ -6,7 +6,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use metastore_crd::{MetaStoreCluster, MetaStoreClusterStatus};
 use metastore_plan::build::client_url;
-use metastore_plan::{Alarm, AlarmKind, Ordinal, RevisionAt};
+use metastore_plan::{Alarm, AlarmKind, MemberId, Ordinal, RevisionAt};
 use metastore_proto::etcdserverpb::{AlarmMember, AlarmType};
 
 use super::error::Error;
@@ -70,7 +70,7 @@ fn alarm_member(alarm: Alarm) -> AlarmMember {
         AlarmKind::Corrupt => AlarmType::Corrupt,
     };
     AlarmMember {
-        member_id: alarm.member,
+        member_id: MemberId::to_optional(alarm.member),
         alarm: kind.into(),
     }
 }

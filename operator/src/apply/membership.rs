@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
 use kube::api::ListParams;
-use metastore_plan::Ordinal;
 use metastore_plan::budget::other_pods;
 use metastore_plan::build::{budget_after_removal, peer_url, secure_peer_url};
 use metastore_plan::names::CLUSTER_LABEL;
+use metastore_plan::{MemberId, Ordinal};
 
 use super::error::Error;
 use super::objects::apply;
@@ -26,7 +26,7 @@ pub(super) async fn add_learner(pass: &Pass<'_>, ordinal: Ordinal) -> Result<(),
 pub(super) async fn update_peer_url(
     pass: &Pass<'_>,
     ordinal: Ordinal,
-    member: u64,
+    member: MemberId,
 ) -> Result<(), Error> {
     let observed = pass.observed();
     let url = secure_peer_url(&observed.cluster, &observed.name_of(ordinal));
@@ -37,7 +37,7 @@ pub(super) async fn update_peer_url(
 /// so that none of them is evicted meanwhile. If another member's pod was evicted between the
 /// observation and that change, the removal may no longer be safe. The step then fails with
 /// `Outdated`, and the cluster is observed again.
-pub(super) async fn remove(pass: &Pass<'_>, member: u64) -> Result<(), Error> {
+pub(super) async fn remove(pass: &Pass<'_>, member: MemberId) -> Result<(), Error> {
     let input = pass.outcome.plan_input(pass.observation);
     if let Some(budget) = budget_after_removal(input, member) {
         apply(pass.client(), &budget).await?;
@@ -50,7 +50,7 @@ pub(super) async fn remove(pass: &Pass<'_>, member: u64) -> Result<(), Error> {
 
 /// Returns whether a pod has been deleted, or is terminating, since the cluster was observed. The
 /// pod of the `removed` member does not count.
-async fn is_pod_missing(pass: &Pass<'_>, removed: u64) -> kube::Result<bool> {
+async fn is_pod_missing(pass: &Pass<'_>, removed: MemberId) -> kube::Result<bool> {
     let observed = pass.observed();
     let cluster = pass.cluster();
     let pods: Api<Pod> = pass.api();

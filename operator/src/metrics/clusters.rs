@@ -331,7 +331,7 @@ fn member_states(member: &Member) -> &'static [&'static str] {
 mod tests {
     use std::collections::BTreeSet;
 
-    use metastore_plan::PeerScheme;
+    use metastore_plan::{MemberId, PeerScheme};
     use serde_json::json;
 
     use super::super::Metrics;
@@ -358,7 +358,7 @@ mod tests {
     #[test]
     fn counts_an_unreachable_member_in_both_series() {
         let mut member = Member {
-            id: 1,
+            id: MemberId::new(1),
             ordinal: 0,
             is_learner: false,
             is_leader: false,

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::budget::budget;
 use crate::names::peer_service;
-use crate::{ClusterObject, ObservedCluster};
+use crate::{ClusterObject, MemberId, ObservedCluster};
 
 /// Value of the label [`NAME_LABEL`] on the pod of the cluster chart's `helm test`.
 const HELM_TEST_NAME: &str = "metastore-probe";
@@ -120,7 +120,7 @@ fn external_port(name: &str, number: u16, node_port: Option<i32>) -> Value {
 
 /// Returns the disruption budget that keeps the quorum. It also holds after the member `removed`,
 /// if there is one, has been removed.
-pub(super) fn disruption_budget(observed: &ObservedCluster, removed: Option<u64>) -> Value {
+pub(super) fn disruption_budget(observed: &ObservedCluster, removed: Option<MemberId>) -> Value {
     let cluster = &observed.cluster;
     let budget = budget(observed, removed);
     let body = json!({ "spec": {

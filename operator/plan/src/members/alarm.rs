@@ -5,7 +5,8 @@
 use crate::members::recovery::lost_members;
 use crate::quorum::quorum_size;
 use crate::{
-    Alarm, AlarmKind, DataHash, DatabaseSize, Health, Member, ObservedCluster, PodProblem, Step,
+    Alarm, AlarmKind, DataHash, DatabaseSize, Health, Member, MemberId, ObservedCluster,
+    PodProblem, Step,
 };
 
 /// How to resolve inconsistent data.
@@ -59,7 +60,7 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
         })
     };
     let is_named_by_alarm = |member: &&Member| {
-        active_alarms(observed, AlarmKind::Corrupt).any(|alarm| alarm.member == member.id)
+        active_alarms(observed, AlarmKind::Corrupt).any(|alarm| alarm.member == Some(member.id))
     };
 
     let suspect = members()
@@ -73,7 +74,7 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
 
 /// Returns whether the members have inconsistent data, and the member with this ID is the one to
 /// replace.
-pub(crate) fn is_corrupt_member(observed: &ObservedCluster, member: u64) -> bool {
+pub(crate) fn is_corrupt_member(observed: &ObservedCluster, member: MemberId) -> bool {
     let is_inconsistent = observed.has_alarm(AlarmKind::Corrupt);
     is_inconsistent
         && matches!(resolve_corruption(observed), CorruptionVerdict::Replace(corrupt) if corrupt.id == member)
@@ -111,7 +112,7 @@ pub(crate) fn removal_keeps_consistent_majority(observed: &ObservedCluster, step
 
 /// Returns whether a majority of the voters may have the same data after the member `removed`, if
 /// any, has been removed. The data of an unreachable member is unknown, so it may be the same.
-fn may_have_consistent_majority(observed: &ObservedCluster, removed: Option<u64>) -> bool {
+fn may_have_consistent_majority(observed: &ObservedCluster, removed: Option<MemberId>) -> bool {
     let voters = observed.voters();
     let voters: Vec<_> = voters.filter(|voter| Some(voter.id) != removed).collect();
     let mut with_data = voters.clone();

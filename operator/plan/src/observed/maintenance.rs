@@ -3,8 +3,9 @@
 //! when members count as stable, which most maintenance waits for.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use crate::{Health, Member, ObservedCluster, Ordinal};
+use crate::{Health, Member, MemberId, ObservedCluster, Ordinal};
 
 /// The members' default for the maximum size of a request.
 const MAX_REQUEST_BYTES: i64 = 1536 << 10;
@@ -32,7 +33,7 @@ pub struct MaintenanceState {
     pub largest_group: Option<String>,
     /// Hashes of the members' data by member ID. They are requested only while an alarm reports
     /// inconsistent data.
-    pub hashes: BTreeMap<u64, DataHash>,
+    pub hashes: BTreeMap<MemberId, DataHash>,
     /// Time of each member's last defragmentation.
     pub defragmented: BTreeMap<Ordinal, i64>,
     /// The operator's last compaction.
@@ -124,11 +125,22 @@ impl ObservedCluster {
 }
 
 /// An alarm. It applies to the whole cluster until it is disarmed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Alarm {
     pub kind: AlarmKind,
-    /// ID of the member that the alarm names; 0 for none.
-    pub member: u64,
+    /// The member that the alarm names, if it names one.
+    pub member: Option<MemberId>,
+}
+
+/// Shows the member as etcd's list of alarms does: as a number, which is 0 for none.
+impl fmt::Debug for Alarm {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter
+            .debug_struct("Alarm")
+            .field("kind", &self.kind)
+            .field("member", &MemberId::to_optional(self.member))
+            .finish()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use metastore_crd::Metadata;
 
-use crate::Ordinal;
+use crate::{MemberId, Ordinal};
 
 /// The StatefulSet of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -133,7 +133,7 @@ pub enum VolumeContent {
     /// checked again while the pod exists, so a member may have written to the volume since.
     Blank(String),
     /// The volume has the data of the member with this ID.
-    Member(u64),
+    Member(MemberId),
     /// The volume has the data of a member with this DNS name, which is not the pod's.
     Copied(String),
 }

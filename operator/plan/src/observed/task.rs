@@ -8,6 +8,8 @@ use metastore_crd::{
 };
 use serde::Deserialize;
 
+use crate::MemberId;
+
 /// A requested task, with the target that was recorded when it started.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Task {
@@ -17,7 +19,7 @@ pub struct Task {
     /// The Unix time at which the task started; `None` until then.
     pub started_at: Option<i64>,
     /// ID of the member that the task replaces.
-    pub member: Option<u64>,
+    pub member: Option<MemberId>,
     /// UID of the pod whose node is shut down according to the task.
     pub fenced: Option<String>,
     /// The revision to which the task compacts.

@@ -16,7 +16,7 @@ use crate::rules::Rule;
 use crate::volumes::copied::is_copy;
 use crate::volumes::has_no_data;
 use crate::{
-    Health, Member, ObservedCluster, Pod, Reason, StartMode, Step, VolumeContent, rollout,
+    Health, Member, MemberId, ObservedCluster, Pod, Reason, StartMode, Step, VolumeContent, rollout,
 };
 
 /// All rules of this module.
@@ -294,7 +294,7 @@ fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
 /// members, so neither does the transfer of leadership. When scaling in, the highest ordinal is
 /// removed first and leadership moves to a lower one, so it never returns to a member that is
 /// removed.
-fn is_leader_being_removed(observed: &ObservedCluster, leader: u64, next: u64) -> bool {
+fn is_leader_being_removed(observed: &ObservedCluster, leader: MemberId, next: MemberId) -> bool {
     let ordinal_of = |id| {
         let member = observed.voters().find(|voter| voter.id == id);
         member.map(|member| member.ordinal)
@@ -310,7 +310,7 @@ fn is_leader_being_removed(observed: &ObservedCluster, leader: u64, next: u64) -
 
 /// Returns whether leadership moves from a node that is about to go to one that stays. Such a
 /// transfer does not wait for the other members to be stable.
-fn escapes_drain(observed: &ObservedCluster, leader: u64, next: u64) -> bool {
+fn escapes_drain(observed: &ObservedCluster, leader: MemberId, next: MemberId) -> bool {
     let is_leaving = |id| Some(is_on_leaving_node(observed, observed.member_by_id(id)?));
     is_leaving(leader) == Some(true) && is_leaving(next) == Some(false)
 }

@@ -5,7 +5,7 @@
 use metastore_crd::IssuerPhase;
 
 use crate::restore::skipped_files_note;
-use crate::{AlarmKind, ObservedCluster, Ordinal, StartMode, Step};
+use crate::{AlarmKind, MemberId, ObservedCluster, Ordinal, StartMode, Step};
 
 impl Step {
     /// Returns what the step does, as the note of an event. It starts with a verb in `-ing`, so
@@ -16,7 +16,7 @@ impl Step {
     )]
     pub fn description(&self, observed: &ObservedCluster) -> String {
         let name = |ordinal: &Ordinal| observed.name_of(*ordinal);
-        let name_by_id = |id: &u64| {
+        let name_by_id = |id: &MemberId| {
             observed.member_by_id(*id).map_or_else(
                 || format!("member {id:016x}"),
                 |member| name(&member.ordinal),

@@ -9,9 +9,12 @@ use super::State;
 use crate::members::alarm::removal_keeps_consistent_majority;
 use crate::members::placement::{can_place_new_member, can_replace_volume, no_place_message};
 use crate::proposals::{delete_volume, remove};
-use crate::{Health, ObservedCluster, Ordinal, Plan, Reason, Step, Task, VolumeContent};
+use crate::{Health, MemberId, ObservedCluster, Ordinal, Plan, Reason, Step, Task, VolumeContent};
 
-pub(super) fn target_member_id(observed: &ObservedCluster, request: &ReplaceMember) -> Option<u64> {
+pub(super) fn target_member_id(
+    observed: &ObservedCluster,
+    request: &ReplaceMember,
+) -> Option<MemberId> {
     observed.member(request.ordinal).map(|member| member.id)
 }
 
@@ -95,7 +98,7 @@ fn lacks_node(observed: &ObservedCluster, request: &ReplaceMember) -> bool {
 
 /// Returns whether the members have inconsistent data, and might have no majority with equal data
 /// without this one.
-fn is_needed_for_comparison(observed: &ObservedCluster, member: u64) -> bool {
+fn is_needed_for_comparison(observed: &ObservedCluster, member: MemberId) -> bool {
     !removal_keeps_consistent_majority(observed, &Step::RemoveMember { member })
 }
 

@@ -3,7 +3,7 @@
 use expect_test::expect;
 use metastore_crd::{AutoCompaction, CompactionMode};
 use metastore_plan::members::revision_retention;
-use metastore_plan::{Alarm, AlarmKind, DataHash, ObservedCluster, RevisionAt};
+use metastore_plan::{Alarm, AlarmKind, DataHash, MemberId, ObservedCluster, RevisionAt};
 
 use crate::checks::{check_degraded, check_observed};
 use crate::fixtures::{STABLE, size};
@@ -27,7 +27,7 @@ fn with_space_alarm(total: i64) -> ObservedCluster {
     maintenance.database_sizes = (0..3).map(|ordinal| (ordinal, size)).collect();
     maintenance.alarms = vec![Alarm {
         kind: AlarmKind::NoSpace,
-        member: 101,
+        member: Some(MemberId::new(101)),
     }];
     observed
 }
@@ -124,10 +124,10 @@ fn ten_revisions_are_recorded_in_each_retention_period() {
 fn with_corrupt_alarm(named_member: u64, hashes: [u32; 3]) -> ObservedCluster {
     let mut observed = observed(STABLE);
     let hash = |hash| DataHash { compacted: 1, hash };
-    observed.maintenance.hashes = (100..).zip(hashes.map(hash)).collect();
+    observed.maintenance.hashes = (100..).map(MemberId::new).zip(hashes.map(hash)).collect();
     observed.maintenance.alarms = vec![Alarm {
         kind: AlarmKind::Corrupt,
-        member: named_member,
+        member: Some(MemberId::new(named_member)),
     }];
     observed
 }
@@ -168,7 +168,7 @@ fn the_member_that_shows_which_data_is_correct_is_not_removed() {
     let with_alarm = |task: &str| {
         let mut observed = with_task(text, task);
         observed.maintenance = with_corrupt_alarm(101, [7, 8, 7]).maintenance;
-        observed.maintenance.hashes.remove(&102);
+        observed.maintenance.hashes.remove(&MemberId::new(102));
         observed
     };
     check_task(

@@ -5,7 +5,7 @@ use expect_test::expect;
 use metastore_crd::ConditionType;
 use metastore_plan::budget::{budget, is_short, other_pods};
 use metastore_plan::build::budget_after_removal;
-use metastore_plan::{ConflictCause, ObservedCluster, PlanInput, Rejections, Step, plan};
+use metastore_plan::{ConflictCause, MemberId, ObservedCluster, PlanInput, Rejections, Step, plan};
 
 use crate::checks::{check_table, find_condition, summary};
 use crate::fixtures::{STABLE, conflict};
@@ -138,7 +138,7 @@ fn the_budget_is_raised_before_a_member_is_removed() {
             None,
         ),
     ] {
-        let budget = budget_after_removal(&observed(text), member);
+        let budget = budget_after_removal(&observed(text), MemberId::new(member));
         let raised = budget.map(|budget| budget["spec"]["minAvailable"].as_u64().unwrap());
         assert_eq!(raised, expected, "{text}");
     }
@@ -148,7 +148,7 @@ fn the_budget_is_raised_before_a_member_is_removed() {
 fn a_member_is_removed_only_while_the_other_pods_exist() {
     let observed =
         observed("replicas 3 bootstrapped; 0 voter leader; 1 voter terminating; 2 voter; 3 voter");
-    let pods: Vec<_> = other_pods(&observed, 103).collect();
+    let pods: Vec<_> = other_pods(&observed, MemberId::new(103)).collect();
     assert_eq!(pods, ["pod-0", "pod-2"]);
 }
 
@@ -191,5 +191,5 @@ fn a_rejected_budget_does_not_block_the_removal_of_a_member() {
         observed: &observed(FIVE),
         rejections: &rejections,
     };
-    assert_eq!(budget_after_removal(input, 104), None);
+    assert_eq!(budget_after_removal(input, MemberId::new(104)), None);
 }

@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 use metastore_crd::ConditionType;
-use metastore_plan::{Alarm, AlarmKind, DataHash, LastLogId};
+use metastore_plan::{Alarm, AlarmKind, DataHash, LastLogId, MemberId};
 
 use crate::checks::{check_observed, check_steps, check_table, find_condition, summary};
 use crate::text::observed;
@@ -114,13 +114,14 @@ fn a_member_with_another_history_is_kept_even_if_an_alarm_names_it() {
         "replicas 3 bootstrapped; 0 voter leader; 1 voter unreachable failing diverged; 2 voter";
     let mut observed = observed(text);
     check_observed(&observed, expect!["(HistoryDiverged)"]);
-    let (kind, member) = (AlarmKind::Corrupt, 101);
+    let kind = AlarmKind::Corrupt;
+    let member = Some(MemberId::new(101));
     let hash = DataHash {
         compacted: 1,
         hash: 7,
     };
     observed.maintenance.alarms = vec![Alarm { kind, member }];
-    observed.maintenance.hashes = [(100, hash), (102, hash)].into();
+    observed.maintenance.hashes = [(MemberId::new(100), hash), (MemberId::new(102), hash)].into();
     check_observed(
         &observed,
         expect!["Disarm { alarm: Alarm { kind: Corrupt, member: 101 } } (Corrupt)"],

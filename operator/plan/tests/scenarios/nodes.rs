@@ -2,7 +2,7 @@
 
 use expect_test::expect;
 use metastore_crd::ConditionType;
-use metastore_plan::{ObservedCluster, Step, plan};
+use metastore_plan::{MemberId, ObservedCluster, Step, plan};
 
 use crate::checks::{check_steps, check_table, find_condition, readiness, summary};
 use crate::tasks::{check_task, with_task};
@@ -168,7 +168,9 @@ fn a_running_member_keeps_its_hand_made_volume_until_a_free_one_exists() {
         ],
     );
 
-    let removal = Step::RemoveMember { member: 102 };
+    let removal = Step::RemoveMember {
+        member: MemberId::new(102),
+    };
     assert_eq!(plan(&replace(&format!("{text} free-volume"))).step, removal);
     let silent = text.replace("hand-made", "unreachable hand-made");
     assert_eq!(plan(&replace(&silent)).step, removal);

@@ -3,7 +3,7 @@
 use expect_test::expect;
 use metastore_crd::ConditionType;
 use metastore_plan::build::{stateful_set, template_hash};
-use metastore_plan::{Alarm, AlarmKind, ObservedCluster, Reason};
+use metastore_plan::{Alarm, AlarmKind, MemberId, ObservedCluster, Reason};
 
 use crate::checks::{check_degraded, check_observed, find_condition, summary};
 use crate::common::cluster;
@@ -90,7 +90,8 @@ fn history_at_the_quota_is_left_to_the_members() {
 #[test]
 fn the_condition_of_an_alarm_names_the_largest_group() {
     let mut observed = with_size(STABLE, QUOTA, QUOTA);
-    let (kind, member) = (AlarmKind::NoSpace, 101);
+    let kind = AlarmKind::NoSpace;
+    let member = Some(MemberId::new(101));
     observed.maintenance.alarms = vec![Alarm { kind, member }];
     check_degraded(
         &observed,

@@ -6,7 +6,9 @@ use metastore_plan::rollout::approval::used_approvals;
 use metastore_plan::rollout::{
     SpecState, TemplateSource, defer_operator_change, retained_status, template_source,
 };
-use metastore_plan::{Alarm, AlarmKind, ObservedCluster, Reason, conditions, plan, reason_details};
+use metastore_plan::{
+    Alarm, AlarmKind, MemberId, ObservedCluster, Reason, conditions, plan, reason_details,
+};
 
 use crate::checks::{check, check_observed, check_steps, find_condition};
 use crate::fixtures::{STABLE, refuse, size};
@@ -130,7 +132,7 @@ fn a_change_waits_for_alarms_and_free_quota() {
         move |observed: &mut ObservedCluster| {
             let size = size(total, total, Some(2 << 30));
             observed.maintenance.database_sizes.insert(1, size);
-            let member = 101;
+            let member = Some(MemberId::new(101));
             let active = alarm.map(|kind| Alarm { kind, member });
             observed.maintenance.alarms = active.into_iter().collect();
         }

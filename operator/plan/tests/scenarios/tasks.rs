@@ -1,7 +1,7 @@
 //! One-time operations that users request.
 
 use expect_test::{Expect, expect};
-use metastore_plan::{ObservedCluster, RevisionAt, Task, task};
+use metastore_plan::{MemberId, ObservedCluster, RevisionAt, Task, task};
 
 use crate::checks::{check_observed, summary};
 use crate::common::new_task;
@@ -146,8 +146,9 @@ fn a_member_is_replaced_once() {
         expect!["None Requested: orders-1 joins as a new member"],
     );
     let mut joined = at_next_pass(STABLE);
-    joined.members.as_mut().unwrap()[1].id = 201;
-    joined.pods.get_mut(&1).unwrap().volume = metastore_plan::VolumeContent::Member(201);
+    joined.members.as_mut().unwrap()[1].id = MemberId::new(201);
+    joined.pods.get_mut(&1).unwrap().volume =
+        metastore_plan::VolumeContent::Member(MemberId::new(201));
     check_task(
         &joined,
         expect!["(AsWanted)"],

@@ -35,9 +35,9 @@ use metastore_crd::{FailedTemplate, Metadata};
 use metastore_plan::members::countdown::countdowns;
 use metastore_plan::names::member_host;
 use metastore_plan::{
-    Claim, ClusterObject, Damage, FreeVolume, Health, IsolationPod, Member, Node, ObservedCluster,
-    Ordinal, PeerScheme, Pod, PodProblem, RestoreProgress, StatefulSetState, VolumeContent,
-    VolumeIdentity,
+    Claim, ClusterObject, Damage, FreeVolume, Health, IsolationPod, Member, MemberId, Node,
+    ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RestoreProgress, StatefulSetState,
+    VolumeContent, VolumeIdentity,
 };
 
 use crate::common::{archive, cluster, new_cluster};
@@ -203,7 +203,7 @@ fn add_ordinal(observed: &mut ObservedCluster, ordinal: Ordinal, words: &[&str],
         .filter(|_| has("voter") || has("learner"))
     {
         members.push(Member {
-            id: 100 + u64::try_from(ordinal).unwrap(),
+            id: MemberId::new(100 + u64::try_from(ordinal).unwrap()),
             ordinal,
             is_learner: has("learner"),
             is_leader: has("leader"),
@@ -308,8 +308,8 @@ fn pod(ordinal: Ordinal, words: &[&str], health: Health) -> Pod {
             (true, _) => VolumeContent::Blank(volume),
             (_, true) => VolumeContent::Unknown,
             _ if has("copied-data") => VolumeContent::Copied(original_host(ordinal)),
-            _ if has("foreign") => VolumeContent::Member(1),
-            _ => VolumeContent::Member(100 + u64::try_from(ordinal).unwrap()),
+            _ if has("foreign") => VolumeContent::Member(MemberId::new(1)),
+            _ => VolumeContent::Member(MemberId::new(100 + u64::try_from(ordinal).unwrap())),
         },
     }
 }

@@ -20,9 +20,9 @@ use metastore_plan::members::countdown::countdowns;
 use metastore_plan::quorum::quorum_size;
 use metastore_plan::rules::Rule;
 use metastore_plan::{
-    BackupJob, Damage, DataHash, Health, IsolationPod, MaintenanceState, Member, ObservedCluster,
-    Ordinal, Plan, PlanInput, Pod, PodProblem, Reason, StartMode, Step, VolumeContent,
-    plan_without_rules, rollout, task,
+    BackupJob, Damage, DataHash, Health, IsolationPod, MaintenanceState, Member, MemberId,
+    ObservedCluster, Ordinal, Plan, PlanInput, Pod, PodProblem, Reason, StartMode, Step,
+    VolumeContent, plan_without_rules, rollout, task,
 };
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -447,7 +447,7 @@ fn pod(world: &World, ordinal: Ordinal) -> Pod {
     }
 }
 
-fn hashes(world: &World) -> BTreeMap<u64, DataHash> {
+fn hashes(world: &World) -> BTreeMap<MemberId, DataHash> {
     let alive = world.members.iter().filter(|member| world.is_alive(member));
     let hash = |id| DataHash {
         compacted: 0,

@@ -17,7 +17,7 @@ impl World {
         if self.corrupt.insert(id) {
             self.alarms.push(Alarm {
                 kind: AlarmKind::Corrupt,
-                member: id,
+                member: Some(id),
             });
         }
     }

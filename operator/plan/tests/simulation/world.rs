@@ -18,7 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use metastore_plan::budget::Budget;
 use metastore_plan::quorum::quorum_size;
 use metastore_plan::{
-    Alarm, Ordinal, PeerScheme, RecordedState, RevisionAt, StartMode, StatefulSetState, Step,
+    Alarm, MemberId, Ordinal, PeerScheme, RecordedState, RevisionAt, StartMode, StatefulSetState,
+    Step,
 };
 
 use crate::maintenance::STORAGE;
@@ -53,7 +54,7 @@ pub(crate) struct Disk {
     pub(crate) claim: u64,
     pub(crate) volume: u64,
     /// The member whose data it contains.
-    pub(crate) member: Option<u64>,
+    pub(crate) member: Option<MemberId>,
     /// Incarnation of its data, and that of the restored data next to it.
     incarnation: i64,
     prepared: Option<i64>,
@@ -76,7 +77,7 @@ pub(crate) struct Disk {
 
 #[derive(Clone, Debug)]
 pub(crate) struct SimulatedMember {
-    pub(crate) id: u64,
+    pub(crate) id: MemberId,
     pub(crate) ordinal: Ordinal,
     pub(crate) is_learner: bool,
     /// How the other members connect to it.
@@ -118,7 +119,7 @@ pub(crate) struct World {
     pub(crate) node_policy: node::NodePolicy,
     pub(crate) members: Vec<SimulatedMember>,
     pub(crate) isolation: Option<Isolation>,
-    pub(crate) leader: Option<u64>,
+    pub(crate) leader: Option<MemberId>,
     /// The volume into which a backup was restored before the bootstrap.
     restored: Option<u64>,
     /// The initial data.
@@ -138,7 +139,7 @@ pub(crate) struct World {
     /// Whether pods remain while there is no StatefulSet.
     pub(crate) has_orphaned_pods: bool,
     /// Members with inconsistent data.
-    pub(crate) corrupt: BTreeSet<u64>,
+    pub(crate) corrupt: BTreeSet<MemberId>,
     /// Volumes with corrupt data.
     pub(crate) corrupt_volumes: BTreeSet<u64>,
     pub(crate) alarms: Vec<Alarm>,
@@ -162,8 +163,8 @@ pub(crate) struct World {
 }
 
 /// The IDs of initial members derive from their names and the token, so a repeated bootstrap creates the same ones.
-fn initial_member_id(ordinal: Ordinal) -> u64 {
-    (1 << 32) + u64::try_from(ordinal).unwrap()
+fn initial_member_id(ordinal: Ordinal) -> MemberId {
+    MemberId::new((1 << 32) + u64::try_from(ordinal).unwrap())
 }
 
 impl World {
@@ -219,7 +220,7 @@ impl World {
         members.filter(|member| !member.is_learner && self.is_alive(member))
     }
 
-    fn has_up_to_date_member(&self, id: u64) -> bool {
+    fn has_up_to_date_member(&self, id: MemberId) -> bool {
         let mut members = self.members.iter();
         members.any(|member| member.id == id && self.is_up_to_date(member))
     }
@@ -485,7 +486,8 @@ impl World {
         match step {
             Step::UpdatePeerUrl { member, .. } => self.update_peer_url(*member)?,
             Step::AddLearner { ordinal } => {
-                let (id, peer_scheme) = (self.number(), self.new_member_scheme());
+                let id = MemberId::new(self.number());
+                let peer_scheme = self.new_member_scheme();
                 if !self
                     .members
                     .iter()

@@ -9,13 +9,13 @@
 use std::collections::BTreeMap;
 
 use metastore_plan::names::member_host;
-use metastore_plan::{ClusterObject, Ordinal, Pod, VolumeContent};
+use metastore_plan::{ClusterObject, MemberId, Ordinal, Pod, VolumeContent};
 use metastore_proto::etcdserverpb as pb;
 
 use super::cluster::ordinal;
 
 /// The hosts in the peer URLs of another cluster's members, by member ID.
-pub(crate) type ForeignHosts = BTreeMap<u64, String>;
+pub(crate) type ForeignHosts = BTreeMap<MemberId, String>;
 
 /// Returns the hosts of the members if all of them are pods of another cluster, and otherwise an
 /// empty map. A cluster with only one member is never reported: that member has no peer that it
@@ -26,8 +26,9 @@ pub(crate) fn foreign_hosts(cluster: &ClusterObject, members: &[pb::Member]) -> 
         let (host, _) = address.rsplit_once(':')?;
         let own = ordinal(host.split('.').next()?, &cluster.name);
         let is_own = own.is_some_and(|ordinal| member_host(cluster, ordinal) == host);
+        let id = MemberId::new(member.id);
         // A host with `.svc.` is the DNS name of a pod.
-        (host.contains(".svc.") && !is_own).then(|| (member.id, host.to_owned()))
+        (host.contains(".svc.") && !is_own).then(|| (id, host.to_owned()))
     };
     let hosts: Option<ForeignHosts> = members.iter().map(foreign).collect();
     hosts.filter(|hosts| hosts.len() > 1).unwrap_or_default()
@@ -74,7 +75,10 @@ mod tests {
 
     #[test]
     fn members_are_foreign_only_if_all_are_pods_of_another_cluster() {
-        assert_eq!(foreign(&[OTHER, OTHER])[&1], format!("orders-1.{OTHER}"));
+        assert_eq!(
+            foreign(&[OTHER, OTHER])[&MemberId::new(1)],
+            format!("orders-1.{OTHER}")
+        );
         for domains in [
             &[OWN, OWN][..],
             &[OTHER, OWN],
@@ -95,11 +99,11 @@ mod tests {
             &BTreeMap::new(),
         );
         for (pod, id) in pods.values_mut().zip([0, 7]) {
-            pod.volume = VolumeContent::Member(id);
+            pod.volume = VolumeContent::Member(MemberId::new(id));
         }
         let pods = mark_copied(pods, &foreign(&[OTHER, OTHER]));
         let copied = VolumeContent::Copied(format!("orders-0.{OTHER}"));
         assert_eq!(pods[&0].volume, copied);
-        assert_eq!(pods[&1].volume, VolumeContent::Member(7));
+        assert_eq!(pods[&1].volume, VolumeContent::Member(MemberId::new(7)));
     }
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 use metastore_crd::RevisionAtTime;
-use metastore_plan::{Alarm, AlarmKind, DatabaseSize, Ordinal, RevisionAt};
+use metastore_plan::{Alarm, AlarmKind, DatabaseSize, MemberId, Ordinal, RevisionAt};
 use metastore_proto::etcdserverpb::{AlarmType, StatusResponse};
 use metastore_proto::metastorepb::GroupUsage;
 use metastore_proto::printable_key;
@@ -79,7 +79,7 @@ fn alarm(error: &str) -> Option<Alarm> {
         AlarmType::Corrupt => AlarmKind::Corrupt,
         AlarmType::None => return None,
     };
-    let member = member.parse().ok()?;
+    let member = MemberId::from_optional(member.parse().ok()?);
     Some(Alarm { kind, member })
 }
 
@@ -129,7 +129,7 @@ mod tests {
         ];
         let expected = Alarm {
             kind: AlarmKind::NoSpace,
-            member: 10_276_657_743_932_975_437,
+            member: Some(MemberId::new(10_276_657_743_932_975_437)),
         };
         assert_eq!(alarms(&statuses.into()), [expected]);
         assert!(alarms(&BTreeMap::new()).is_empty());

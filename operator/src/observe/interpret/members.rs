@@ -6,7 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
-use metastore_plan::{ClusterObject, Damage, Health, Member, Ordinal, PeerScheme, RecordedState};
+use metastore_plan::{
+    ClusterObject, Damage, Health, Member, MemberId, Ordinal, PeerScheme, RecordedState,
+};
 use metastore_proto::etcdserverpb::{self as pb, StatusResponse};
 
 use super::cluster::{incarnation, ordinal};
@@ -72,6 +74,7 @@ fn member_state(
 ) -> Option<Member> {
     let (scheme, host) = member.peer_urls.first()?.split_once("://")?;
     let ordinal = ordinal(host.split('.').next()?, &cluster.name)?;
+    let id = MemberId::new(member.id);
 
     // A status counts only if it comes from this very member, and the member still has its files.
     // One that has lost them no longer votes, so it counts as unreachable.
@@ -80,7 +83,7 @@ fn member_state(
             && status
                 .header
                 .as_ref()
-                .is_some_and(|header| header.member_id == member.id)
+                .is_some_and(|header| MemberId::new(header.member_id) == id)
     });
     let health = match reported {
         None => Health::Unreachable,
@@ -88,12 +91,13 @@ fn member_state(
         Some(status) if lag(status, statuses) > MAX_FOLLOWER_LAG => Health::Lagging,
         Some(_) => Health::Healthy,
     };
+    let leader = reported.and_then(|status| MemberId::from_optional(status.leader));
 
     Some(Member {
-        id: member.id,
+        id,
         ordinal,
         is_learner: member.is_learner,
-        is_leader: reported.is_some_and(|status| status.leader == member.id),
+        is_leader: leader == Some(id),
         peer_scheme: match scheme {
             "https" => PeerScheme::Https,
             _ => PeerScheme::Http,

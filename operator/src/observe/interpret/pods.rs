@@ -12,7 +12,7 @@ use metastore_plan::build::{
     VERSION_LABEL,
 };
 use metastore_plan::names::ZONE_LABEL;
-use metastore_plan::{ClusterObject, IsolationPod, Ordinal, VolumeContent, is_node_down};
+use metastore_plan::{ClusterObject, IsolationPod, MemberId, Ordinal, VolumeContent, is_node_down};
 use metastore_proto::etcdserverpb::StatusResponse;
 
 use super::cluster::{created, incarnation, ordinal};
@@ -124,7 +124,10 @@ fn volume(containers: &[ContainerStatus]) -> VolumeContent {
 /// Parses the report about a volume: `used <member ID>`, `blank <volume ID>` or `copied <host>`.
 fn parse_volume_report(message: &str) -> Option<VolumeContent> {
     match message.split_once(' ')? {
-        ("used", member) => Some(VolumeContent::Member(u64::from_str_radix(member, 16).ok()?)),
+        ("used", member) => {
+            let id = u64::from_str_radix(member, 16).ok()?;
+            Some(VolumeContent::Member(MemberId::new(id)))
+        }
         ("blank", volume) => Some(VolumeContent::Blank(volume.to_owned())),
         ("copied", host) => Some(VolumeContent::Copied(host.to_owned())),
         _ => None,
@@ -150,7 +153,10 @@ mod tests {
     #[test]
     fn reads_the_volume_content_from_its_container() {
         for (message, expected) in [
-            ("used 00000000000000fa", VolumeContent::Member(0xfa)),
+            (
+                "used 00000000000000fa",
+                VolumeContent::Member(MemberId::new(0xfa)),
+            ),
             (
                 "blank 0123456789abcdef",
                 VolumeContent::Blank("0123456789abcdef".into()),

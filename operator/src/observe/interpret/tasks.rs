@@ -4,7 +4,7 @@
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::{MetaStoreCluster, MetaStoreTask, RestoreInPlace, TaskRecord};
 use metastore_plan::task::{self, history};
-use metastore_plan::{ConditionUpdate, Task, TaskKind};
+use metastore_plan::{ConditionUpdate, MemberId, Task, TaskKind};
 
 use super::cluster::created;
 
@@ -43,11 +43,12 @@ pub(crate) fn active_task(tasks: &[MetaStoreTask]) -> Option<&MetaStoreTask> {
 pub(crate) fn task_state(task: &MetaStoreTask) -> Task {
     let status = task.status.clone().unwrap_or_default();
     let member = status.member_id.as_deref();
+    let member = member.and_then(|id| u64::from_str_radix(id, 16).ok());
     Task {
         spec: task.spec.clone(),
         created: created(task),
         started_at: status.started_at.map(|time| time.0.as_second()),
-        member: member.and_then(|id| u64::from_str_radix(id, 16).ok()),
+        member: member.map(MemberId::new),
         fenced: status.fenced_pod,
         revision: status.revision,
         survivor_revision: status.recovery.and_then(|recovery| recovery.revision),

@@ -10,7 +10,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
 use metastore_crd::MetaStoreCluster;
 use metastore_plan::build::client_url;
-use metastore_plan::{AlarmKind, ClusterObject, DataHash, MaintenanceState, Ordinal};
+use metastore_plan::{AlarmKind, ClusterObject, DataHash, MaintenanceState, MemberId, Ordinal};
 use metastore_proto::etcdserverpb::StatusResponse;
 
 use super::member_metrics::disk_usage;
@@ -99,7 +99,7 @@ async fn hashes(
     cluster: &ClusterObject,
     members: &MemberClient,
     statuses: &BTreeMap<Ordinal, StatusResponse>,
-) -> BTreeMap<u64, DataHash> {
+) -> BTreeMap<MemberId, DataHash> {
     let voters = statuses.iter().filter(|(_, status)| !status.is_learner);
     let voters: Vec<(Ordinal, i64)> = voters
         .filter_map(|(ordinal, status)| Some((*ordinal, revision(status)?)))
@@ -118,7 +118,7 @@ async fn hashes(
                 compacted: response.compact_revision,
                 hash: response.hash,
             };
-            Some((response.header?.member_id, hash))
+            Some((MemberId::new(response.header?.member_id), hash))
         });
     }
     join_all(requests).await.into_iter().flatten().collect()

@@ -8,7 +8,7 @@ use metastore_crd::ConditionType;
 use metastore_plan::members::next_pod::NextPod;
 use metastore_plan::members::scheduling::NodeFacts;
 use metastore_plan::quorum::quorum_size;
-use metastore_plan::{Ordinal, Step, conditions, plan};
+use metastore_plan::{MemberId, Ordinal, Step, conditions, plan};
 use rand::RngExt as _;
 use rand::seq::IteratorRandom as _;
 use serde_json::{Value, json};
@@ -77,7 +77,7 @@ pub(crate) fn roll_out_on_tainted_nodes(
 /// quorum and the API server was there, and after the time in the status.
 pub(crate) fn outlast_outages(seed: u64) -> Result<(), Violation> {
     run(Conditions::Exact, seed, 3, |episode| {
-        let mut seconds_away: BTreeMap<u64, i32> = BTreeMap::new();
+        let mut seconds_away: BTreeMap<MemberId, i32> = BTreeMap::new();
         for _ in 0..ROUNDS {
             let observed_since = episode.surroundings.observed_since;
             episode.cause_outage();
@@ -175,7 +175,7 @@ impl Episode<'_> {
         }
     }
 
-    fn member_ids(&self) -> BTreeMap<u64, Ordinal> {
+    fn member_ids(&self) -> BTreeMap<MemberId, Ordinal> {
         let members = self.world.members.iter();
         members.map(|member| (member.id, member.ordinal)).collect()
     }

@@ -1,7 +1,9 @@
 //! In-place restores.
 
 use metastore_plan::build::backup_jobs::restore_job_name;
-use metastore_plan::{BackupJob, InPlaceRestore, JobChange, Ordinal, RestoreProgress, Step};
+use metastore_plan::{
+    BackupJob, InPlaceRestore, JobChange, MemberId, Ordinal, RestoreProgress, Step,
+};
 
 use super::{Violation, World};
 use crate::common::archive;
@@ -121,7 +123,7 @@ impl World {
         self.leader = None;
         self.corrupt.clear();
         self.alarms.clear();
-        let id = self.number();
+        let id = MemberId::new(self.number());
         self.bootstrap_from_backup(id);
         Ok(())
     }

@@ -1,7 +1,9 @@
 //! Initial data of a cluster: a backup or the data of another cluster, which is written to the first member's volume
 //! before the bootstrap.
 
-use metastore_plan::{JobInputs, MigrationPod, PeerScheme, RestoreProgress, VolumeIdentity};
+use metastore_plan::{
+    JobInputs, MemberId, MigrationPod, PeerScheme, RestoreProgress, VolumeIdentity,
+};
 
 use super::{SimulatedMember, World, initial_member_id};
 use crate::common::archive;
@@ -73,7 +75,7 @@ impl World {
     }
 
     /// Bootstraps the cluster with the restored volume of its only member.
-    pub(super) fn bootstrap_from_backup(&mut self, id: u64) {
+    pub(super) fn bootstrap_from_backup(&mut self, id: MemberId) {
         let disk = self.disks.get_mut(&0).unwrap();
         (disk.member, disk.log) = (Some(id), WRITES);
         self.members = vec![SimulatedMember {

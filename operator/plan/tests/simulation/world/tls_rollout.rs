@@ -1,6 +1,6 @@
 //! TLS is enabled while the members run.
 
-use metastore_plan::{Ordinal, PeerScheme, TlsRollout};
+use metastore_plan::{MemberId, Ordinal, PeerScheme, TlsRollout};
 
 use super::{Violation, World};
 
@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Changes a member's peer URL to `https`.
-    pub(super) fn update_peer_url(&mut self, id: u64) -> Result<(), Violation> {
+    pub(super) fn update_peer_url(&mut self, id: MemberId) -> Result<(), Violation> {
         let template = self.set.as_ref().map(|set| &set.template);
         let is_outdated = |ordinal: &Ordinal| {
             let pod = self.pods.get(ordinal);
