@@ -129,18 +129,8 @@ async fn reconcile(
         }
         Ok(time) => {
             pause = requeue_interval(time - now.as_second());
-            if let Some((time, replacement)) =
-                due_backup(&schedule, &backups, time, now.as_second())
-            {
-                rejection = create_backup(&api, &new_backup(&schedule, time, replacement)).await?;
-                // A rejected backup remains due.
-                if rejection.is_none() {
-                    // The recorded time is not before the one in this backup's name, so that the
-                    // next backup does not get the same name.
-                    let time = Timestamp::from_second(time).map_or(now, |time| time.max(now));
-                    status.last_schedule_time = Some(Time(time));
-                }
-            }
+            rejection =
+                create_due_backup(&api, &schedule, &backups, &mut status, time, now).await?;
             if rejection.is_none() && !schedule.spec.suspended {
                 rejection = delete_superseded(&api, &schedule, &all).await?;
             }
@@ -182,6 +172,33 @@ async fn reconcile(
     let readiness = Readiness::of_schedule(invalid.as_deref(), has_cluster);
     write_schedule_status(client, &schedule, status, &backups, condition, readiness).await?;
     Ok(Action::requeue(Duration::from_secs(pause)))
+}
+
+/// Creates a backup if one is due, and records its time in `status`. `next` is the Unix time of the
+/// next regular backup. Returns the problem if the API server rejects the backup, which then
+/// remains due.
+async fn create_due_backup(
+    api: &Api<MetaStoreBackup>,
+    schedule: &MetaStoreBackupSchedule,
+    backups: &[MetaStoreBackup],
+    status: &mut ScheduleStatus,
+    next: i64,
+    now: Timestamp,
+) -> kube::Result<Option<ConditionUpdate>> {
+    let Some((time, replacement)) = due_backup(schedule, backups, next, now.as_second()) else {
+        return Ok(None);
+    };
+
+    let rejection = create_backup(api, &new_backup(schedule, time, replacement)).await?;
+    if rejection.is_some() {
+        return Ok(rejection);
+    }
+
+    // The recorded time is not before the one in this backup's name, so that the next backup does
+    // not get the same name.
+    let time = Timestamp::from_second(time).map_or(now, |time| time.max(now));
+    status.last_schedule_time = Some(Time(time));
+    Ok(None)
 }
 
 /// Creates the next copy of a backup, if one is due. The last argument has the states of the
