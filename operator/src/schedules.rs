@@ -28,7 +28,7 @@ use metastore_plan::backup::{
     retry_time, schedule_condition, scheduled_name, with_blocked_backup,
 };
 use metastore_plan::cron::next;
-use metastore_plan::status::readiness::Readiness;
+use metastore_plan::status::readiness::{ClusterPresence, Readiness};
 use metastore_plan::{ConditionUpdate, Reason};
 
 use crate::apply::{ignore_not_found, write_status};
@@ -163,13 +163,13 @@ async fn reconcile(
     condition = rejection.or(deletions.problem).unwrap_or(condition);
     condition = with_kept_backups(condition, &deletions.kept);
 
-    let has_cluster = has_cluster(client.clone(), &schedule).await?;
-    if !has_cluster {
+    let cluster = cluster_presence(client.clone(), &schedule).await?;
+    if cluster == ClusterPresence::Missing {
         pause = pause.min(MISSING_CLUSTER_REQUEUE);
         condition = with_missing_cluster(condition);
     }
 
-    let readiness = Readiness::of_schedule(invalid.as_deref(), has_cluster);
+    let readiness = Readiness::of_schedule(invalid.as_deref(), cluster);
     write_schedule_status(client, &schedule, status, &backups, condition, readiness).await?;
     Ok(Action::requeue(Duration::from_secs(pause)))
 }
@@ -226,11 +226,17 @@ async fn copy_next(
     }
 }
 
-async fn has_cluster(client: Client, schedule: &MetaStoreBackupSchedule) -> kube::Result<bool> {
+async fn cluster_presence(
+    client: Client,
+    schedule: &MetaStoreBackupSchedule,
+) -> kube::Result<ClusterPresence> {
     let namespace = schedule.namespace().unwrap_or_default();
     let clusters: Api<MetaStoreCluster> = Api::namespaced(client, &namespace);
     let cluster = clusters.get_metadata_opt(&schedule.spec.cluster_name);
-    Ok(cluster.await?.is_some())
+    match cluster.await? {
+        Some(_) => Ok(ClusterPresence::Exists),
+        None => Ok(ClusterPresence::Missing),
+    }
 }
 
 /// Reports that the cluster is missing, unless the condition has a failure already.

@@ -32,7 +32,7 @@ use serde_json::{Value, json};
 
 use crate::budget::budget;
 use crate::names::{CLUSTER_LABEL, peer_domain};
-use crate::{ClusterObject, MemberId, ObservedCluster, Ordinal, PlanInput};
+use crate::{ClusterObject, MemberId, ObservedCluster, Ordinal, PlanInput, Scheme};
 
 pub(crate) use cert_manager::competing_certificate_objects;
 pub use cert_manager::{certificate_issuer, certificate_objects, user_certificate_object};
@@ -230,27 +230,30 @@ pub fn token_secret(cluster: &ClusterObject) -> Option<String> {
     Some(provided.clone().unwrap_or_else(default_name))
 }
 
-fn url(cluster: &ClusterObject, name: &str, is_secure: bool, port: u16) -> String {
-    let scheme = if is_secure { "https" } else { "http" };
+fn url(cluster: &ClusterObject, name: &str, scheme: Scheme, port: u16) -> String {
+    let scheme = match scheme {
+        Scheme::Http => "http",
+        Scheme::Https => "https",
+    };
     format!("{scheme}://{name}.{}:{port}", peer_domain(cluster))
 }
 
 /// Returns the URL at which other members reach a new member.
 pub fn peer_url(cluster: &ClusterObject, name: &str) -> String {
-    url(cluster, name, cluster.is_secure(), PEER_PORT)
+    url(cluster, name, cluster.scheme(), PEER_PORT)
 }
 
 /// Returns the URL at which other members reach a member with TLS.
 pub fn secure_peer_url(cluster: &ClusterObject, name: &str) -> String {
-    url(cluster, name, true, PEER_PORT)
+    url(cluster, name, Scheme::Https, PEER_PORT)
 }
 
 /// Returns the URL at which clients reach a member.
 pub fn client_url(cluster: &ClusterObject, name: &str) -> String {
-    url(cluster, name, cluster.is_secure(), CLIENT_PORT)
+    url(cluster, name, cluster.scheme(), CLIENT_PORT)
 }
 
 /// Returns the URL of a member's metrics, which needs no certificate.
 pub fn metrics_url(cluster: &ClusterObject, name: &str) -> String {
-    url(cluster, name, false, METRICS_PORT)
+    url(cluster, name, Scheme::Http, METRICS_PORT)
 }

@@ -53,8 +53,8 @@ pub use observed::{
     ExpiredCertificates, FreeVolume, Health, InPlaceRestore, IsolationPod, IssuerChange, JobInputs,
     LastLogId, MaintenanceState, Member, MigrationPod, MigrationReport, Node, Nodes,
     ObjectConflict, ObservedCluster, Ordinal, PeerScheme, Pod, PodProblem, RecordedState,
-    RestoreProgress, RevisionAt, StatefulSetState, Task, TaskKind, TaskPriority, TemplateRevision,
-    TlsRollout, VolumeContent, VolumeIdentity, is_node_down,
+    RestoreProgress, RevisionAt, Scheme, StatefulSetState, Task, TaskKind, TaskPriority,
+    TemplateRevision, TlsObservation, TlsRollout, VolumeContent, VolumeIdentity, is_node_down,
 };
 pub use status::conditions::{conditions, even_members};
 pub use status::details::reason_details;

@@ -35,7 +35,7 @@ pub use restore::{
 };
 pub(crate) use task::DestructiveKind;
 pub use task::{Task, TaskKind, TaskPriority};
-pub use tls::{AcceptedSchemes, PeerScheme, TlsRollout};
+pub use tls::{AcceptedSchemes, PeerScheme, Scheme, TlsObservation, TlsRollout};
 
 /// Number of a member's pod in its StatefulSet.
 pub type Ordinal = i32;

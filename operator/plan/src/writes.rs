@@ -443,7 +443,10 @@ pub fn ca_rotations(
         let current = ca.state.phase;
         let following = started.get(&ca.kind).copied();
         let is_in_progress = current != RotationPhase::Stable || following.is_some();
-        is_in_progress.then(|| CaRotation {
+        if !is_in_progress {
+            return None;
+        }
+        Some(CaRotation {
             secret: ca_secret(cluster, ca.kind),
             phase: following.unwrap_or(current),
             unconfirmed: ca.unconfirmed.clone(),

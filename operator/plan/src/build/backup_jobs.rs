@@ -179,7 +179,10 @@ fn save_job(cluster: &ClusterObject, backup: &MetaStoreBackup, pod: &Value) -> V
 /// Returns the Job that deletes a backup's file and change archive.
 pub fn remove(cluster: &ClusterObject, backup: &MetaStoreBackup) -> Value {
     let mut access = backup_access(&backup_destination(backup));
-    access.add_changes(ChangeArchive::may_have_changes(backup));
+    if !ChangeArchive::may_have_changes(backup) {
+        access.declare_no_changes();
+    }
+
     let remove = container(cluster, REMOVE_CONTAINER, ["remove".to_owned()], &access);
     let pod = pod(cluster, &[], &remove, &access);
     let name = remove_name(&uid_of(backup));

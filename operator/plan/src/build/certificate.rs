@@ -66,7 +66,10 @@ pub fn client_secret_source(cluster: &ClusterObject) -> Option<String> {
     let cluster = cluster.with_issuer_for_clients();
     let tls = &cluster.spec.tls;
     let is_copied = tls.enabled && tls.secrets.is_none() && cluster.issuer_change.number > 0;
-    is_copied.then(|| issuer_secret(&cluster, "client-tls"))
+    if !is_copied {
+        return None;
+    }
+    Some(issuer_secret(&cluster, "client-tls"))
 }
 
 /// Returns the certificates to issue; none without TLS or with user-provided certificates.

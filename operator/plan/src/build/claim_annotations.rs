@@ -74,7 +74,10 @@ pub fn own_host_patch(observed: &ObservedCluster, ordinal: Ordinal) -> Option<Va
 /// finding must outlive the pod.
 fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Option<String> {
     if let Some(host) = reported_host(observed, ordinal) {
-        return (claim.host.as_deref() != Some(host)).then(|| host.to_owned());
+        if claim.host.as_deref() == Some(host) {
+            return None;
+        }
+        return Some(host.to_owned());
     }
 
     let cluster = &observed.cluster;
@@ -85,7 +88,10 @@ fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Opti
         && observed.record.members.contains(&ordinal)
         && (claim.created >= cluster.created || claim.has_used_by_annotation);
     let is_own = is_in_use(observed, ordinal) || is_hibernated_member;
-    (claim.host.is_none() && is_own).then(|| member_host(cluster, ordinal))
+    if claim.host.is_some() || !is_own {
+        return None;
+    }
+    Some(member_host(cluster, ordinal))
 }
 
 /// Returns whether the volume contains the data of the current member with this ordinal, not that

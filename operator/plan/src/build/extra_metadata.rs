@@ -41,9 +41,12 @@ pub(crate) fn metadata_patch(desired: &Metadata, actual: &ObjectMeta) -> Option<
         &annotations_with_record(desired),
         actual.annotations.as_ref(),
     );
-    let is_current = labels.is_empty() && annotations.is_empty();
+    if labels.is_empty() && annotations.is_empty() {
+        return None;
+    }
+
     let metadata = json!({ "uid": actual.uid, "labels": labels, "annotations": annotations });
-    (!is_current).then(|| json!({ "metadata": metadata }))
+    Some(json!({ "metadata": metadata }))
 }
 
 /// Returns the annotations of `extra`, together with the annotation that records `extra` itself.

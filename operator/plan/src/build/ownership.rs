@@ -43,7 +43,10 @@ pub fn ownership_conflict(desired: &Value, actual: &ObjectMeta) -> Option<Confli
     // the operator creates without an owner, because such an object may have got the current
     // cluster as its owner later.
     let is_former = owner.is_some() && owners().any(|reference| reference.kind == CLUSTER_KIND);
-    is_former.then_some(ConflictCause::Terminating)
+    if is_former {
+        return Some(ConflictCause::Terminating);
+    }
+    None
 }
 
 /// Returns whether an object belongs to a cluster.
@@ -55,9 +58,12 @@ pub fn is_owned_by(cluster: &ClusterObject, actual: &ObjectMeta) -> bool {
 /// object has an owner already. Tools such as Velero restore objects without their owners.
 pub(crate) fn owner_patch(cluster: &ClusterObject, actual: &ObjectMeta) -> Option<Value> {
     let has_owner = actual.owner_references.iter().flatten().next().is_some();
+    if has_owner || !is_owned_by(cluster, actual) {
+        return None;
+    }
+
     let owners = object_meta(cluster, "").owner_references;
-    let patch = json!({ "metadata": { "uid": actual.uid, "ownerReferences": owners } });
-    (!has_owner && is_owned_by(cluster, actual)).then_some(patch)
+    Some(json!({ "metadata": { "uid": actual.uid, "ownerReferences": owners } }))
 }
 
 /// Returns the objects that a new cluster, or its StatefulSet, is about to create, without their

@@ -23,7 +23,7 @@ use super::{
     labels, peer_url, selector, token_secret, url,
 };
 use crate::names::{MEMBER_CONTAINER, VOLUME_CONTAINER, ZONE_LABEL, peer_service, secrets};
-use crate::{ObservedCluster, Ordinal, PeerScheme, TemplateRevision};
+use crate::{ObservedCluster, Ordinal, PeerScheme, Scheme, TemplateRevision};
 
 /// Annotation with the ID of the empty volume on which the pod may start a member.
 pub const ASSIGNED_VOLUME_ANNOTATION: &str = "metastore.io/volume";
@@ -57,10 +57,12 @@ pub fn initial_cluster(observed: &ObservedCluster, members: &[Ordinal]) -> Strin
     let member = |ordinal: &Ordinal| {
         let name = observed.name_of(*ordinal);
         let existing = observed.member(*ordinal);
-        let is_secure = existing.map_or(cluster.is_secure(), |member| {
-            member.peer_scheme == PeerScheme::Https
-        });
-        format!("{name}={}", url(cluster, &name, is_secure, PEER_PORT))
+        let scheme = match existing.map(|member| member.peer_scheme) {
+            Some(PeerScheme::Https) => Scheme::Https,
+            Some(PeerScheme::Http | PeerScheme::HttpAcceptsTls) => Scheme::Http,
+            None => cluster.scheme(),
+        };
+        format!("{name}={}", url(cluster, &name, scheme, PEER_PORT))
     };
     members.iter().map(member).collect::<Vec<_>>().join(",")
 }
@@ -202,8 +204,11 @@ fn member_container(cluster: &ClusterObject) -> Value {
     let spec = &cluster.spec;
     let mut mounts = vec![json!({ "name": "data", "mountPath": VOLUME_MOUNT })];
     if cluster.accepts_tls() {
-        let trust = cluster.issuer_change.trusts_both().then_some("trust");
-        for name in ["server", "peer"].into_iter().chain(trust) {
+        let mut names = vec!["server", "peer"];
+        if cluster.issuer_change.trusts_both() {
+            names.push("trust");
+        }
+        for name in names {
             mounts.push(json!({ "name": name, "mountPath": format!("/etc/metastore/{name}"), "readOnly": true }));
         }
     }
@@ -269,13 +274,23 @@ fn probe(path: &str, period_seconds: u32, failures: u32) -> Value {
     })
 }
 
+/// Whether a port accepts connections without TLS.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Plaintext {
+    Accepted,
+    Refused,
+}
+
 /// Returns the URLs to listen on: `https`, `http` or both.
-fn listen(cluster: &ClusterObject, port: u16, accepts_plaintext: bool) -> String {
-    let https = cluster.accepts_tls().then_some("https");
-    let http = accepts_plaintext.then_some("http");
-    let urls = https.into_iter().chain(http);
-    let urls = urls.map(|scheme| format!("{scheme}://0.0.0.0:{port}"));
-    urls.collect::<Vec<_>>().join(",")
+fn listen(cluster: &ClusterObject, port: u16, plaintext: Plaintext) -> String {
+    let mut urls = Vec::new();
+    if cluster.accepts_tls() {
+        urls.push(format!("https://0.0.0.0:{port}"));
+    }
+    if plaintext == Plaintext::Accepted {
+        urls.push(format!("http://0.0.0.0:{port}"));
+    }
+    urls.join(",")
 }
 
 /// Returns the flags of the member.
@@ -283,10 +298,19 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
     let spec = &cluster.spec;
     // `is_secure` is false without TLS, and also while TLS is being enabled: both ports then accept
     // plaintext. With `tls.client.plaintext`, clients may use plaintext afterwards, too.
-    let accepts_plaintext = !cluster.is_secure();
-    let plaintext = spec.tls.client.plaintext;
-    let mut clients = listen(cluster, CLIENT_PORT, accepts_plaintext || plaintext);
-    if cluster.accepts_tls() && plaintext {
+    let peer_plaintext = if cluster.is_secure() {
+        Plaintext::Refused
+    } else {
+        Plaintext::Accepted
+    };
+    let client_plaintext = if spec.tls.client.plaintext {
+        Plaintext::Accepted
+    } else {
+        peer_plaintext
+    };
+
+    let mut clients = listen(cluster, CLIENT_PORT, client_plaintext);
+    if cluster.accepts_tls() && spec.tls.client.plaintext {
         clients += &format!(",http://0.0.0.0:{PLAINTEXT_PORT}");
     }
     if cluster.has_password_port() {
@@ -300,7 +324,7 @@ fn arguments(cluster: &ClusterObject) -> Vec<String> {
         ("initial-cluster-token", cluster.uid.clone()),
         (
             "listen-peer-urls",
-            listen(cluster, PEER_PORT, accepts_plaintext),
+            listen(cluster, PEER_PORT, peer_plaintext),
         ),
         ("listen-client-urls", clients),
         (

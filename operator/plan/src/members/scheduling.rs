@@ -248,7 +248,10 @@ impl NodeLabel {
             let key = requirement.key;
             let names_node =
                 key == "metadata.name" || NODE_LABEL_NAMES.contains(&key.rsplit('/').next()?);
-            (names_node && requirement.operator == "In").then_some(Self { key, value })
+            if !names_node || requirement.operator != "In" {
+                return None;
+            }
+            Some(Self { key, value })
         })
     }
 

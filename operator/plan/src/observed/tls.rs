@@ -31,6 +31,13 @@ pub enum PeerScheme {
     Http,
 }
 
+/// The scheme of a URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scheme {
+    Http,
+    Https,
+}
+
 /// What members accept from each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcceptedSchemes {
@@ -57,37 +64,43 @@ impl AcceptedSchemes {
     }
 }
 
+/// The facts that decide whether a [`TlsRollout`] advances.
+#[derive(Clone, Copy, Debug)]
+pub struct TlsObservation<'a> {
+    pub is_bootstrapped: bool,
+    /// Whether all certificates that the members need exist.
+    pub has_certificates: bool,
+    /// The members according to a quorum; `None` if no quorum responds.
+    pub members: Option<&'a [Member]>,
+}
+
 impl TlsRollout {
-    /// Returns the progress according to the schemes that the pod `template` accepts. `was_secure`
-    /// is whether all peer URLs were `https` before.
+    /// Returns the progress according to the schemes that the pod `template` accepts. `former` is
+    /// `Https` if all peer URLs were `https` before.
     pub fn of(
         spec: &MetaStoreClusterSpec,
         template: Option<AcceptedSchemes>,
-        was_secure: bool,
+        former: Scheme,
     ) -> Self {
         if !spec.tls.enabled {
             return Self::Complete;
         }
         match template {
             Some(AcceptedSchemes::Http) => Self::WaitingForCertificates,
-            Some(AcceptedSchemes::Both) if !was_secure => Self::InProgress,
+            Some(AcceptedSchemes::Both) if former == Scheme::Http => Self::InProgress,
             _ => Self::Complete,
         }
     }
 
-    /// Returns the progress after the certificates and the members have been observed. `members` is
-    /// `None` without a quorum. A cluster that is not bootstrapped yet has no clients that TLS
-    /// could disconnect, so it starts with TLS.
-    pub fn next(
-        self,
-        is_bootstrapped: bool,
-        has_certificates: bool,
-        members: Option<&[Member]>,
-    ) -> Self {
+    /// Returns the progress after the certificates and the members have been observed. A cluster
+    /// that is not bootstrapped yet has no clients that TLS could disconnect, so it starts with
+    /// TLS.
+    pub fn next(self, observed: TlsObservation<'_>) -> Self {
+        let members = observed.members;
         let uses_tls = |member: &Member| member.peer_scheme == PeerScheme::Https;
         match self {
-            Self::WaitingForCertificates if !is_bootstrapped => Self::Complete,
-            Self::WaitingForCertificates if has_certificates => Self::InProgress,
+            Self::WaitingForCertificates if !observed.is_bootstrapped => Self::Complete,
+            Self::WaitingForCertificates if observed.has_certificates => Self::InProgress,
             Self::InProgress if members.is_some_and(|all| all.iter().all(uses_tls)) => {
                 Self::Complete
             }
@@ -100,6 +113,15 @@ impl ClusterObject {
     /// Returns whether clients, such as the operator, and new peers connect to members with TLS.
     pub fn is_secure(&self) -> bool {
         self.spec.tls.enabled && self.tls_rollout == TlsRollout::Complete
+    }
+
+    /// Returns the scheme with which clients and new peers connect to members.
+    pub fn scheme(&self) -> Scheme {
+        if self.is_secure() {
+            Scheme::Https
+        } else {
+            Scheme::Http
+        }
     }
 
     /// Returns whether members accept TLS and have certificates.

@@ -49,11 +49,12 @@ pub(crate) fn unsupported_version_step(observed: &ObservedCluster) -> Option<Str
 
     let version = &observed.cluster.spec.version;
     let (major, minor) = major_and_minor(version)?;
-    let is_unsupported =
-        |(its_major, its_minor): (u32, u32)| its_major != major || its_minor.abs_diff(minor) > 1;
+    let is_unsupported = |version: &str| match major_and_minor(version) {
+        Some((its_major, its_minor)) => its_major != major || its_minor.abs_diff(minor) > 1,
+        None => false,
+    };
     let mut pods = observed.pods.iter();
-    let (ordinal, pod) =
-        pods.find(|(_, pod)| major_and_minor(&pod.version).is_some_and(is_unsupported))?;
+    let (ordinal, pod) = pods.find(|(_, pod)| is_unsupported(&pod.version))?;
 
     Some(format!(
         "{} runs {}, and the spec requests {version}: update by one minor version at a time",

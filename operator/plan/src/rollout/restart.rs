@@ -66,10 +66,11 @@ pub(crate) fn restart_message(observed: &ObservedCluster) -> Option<String> {
     let pods = observed.pods.iter();
     let pending = pods.filter(|(_, pod)| needs_restart(observed, pod));
     let names = observed.names_of(pending.map(|(ordinal, _)| *ordinal));
-    (!names.is_empty()).then(|| {
-        format!(
-            "members restart on request, one after another; remaining: {}",
-            names.join(", ")
-        )
-    })
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "members restart on request, one after another; remaining: {}",
+        names.join(", ")
+    ))
 }

@@ -46,8 +46,9 @@ pub fn conditions<'a>(input: impl Into<PlanInput<'a>>, plan: &Plan) -> Vec<Condi
     conditions
 }
 
-fn degraded_condition(status: bool, reason: Reason, message: String) -> ConditionUpdate {
-    ConditionUpdate::new(ConditionType::Degraded, status, reason, message)
+/// Returns the condition which says that the cluster is degraded.
+fn degraded_condition(reason: Reason, message: String) -> ConditionUpdate {
+    ConditionUpdate::new(ConditionType::Degraded, true, reason, message)
 }
 
 fn quorum_condition(status: Option<bool>, reason: Reason, message: String) -> ConditionUpdate {
@@ -172,10 +173,10 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     if rejected_change(observed).is_some() {
         let failed = reason_details(observed, Reason::RolloutFailed);
         let all: Vec<_> = failed.into_iter().chain(unreachable_message).collect();
-        return degraded_condition(true, Reason::RolloutFailed, all.join("; "));
+        return degraded_condition(Reason::RolloutFailed, all.join("; "));
     }
     if let Some(message) = unreachable_message {
-        return degraded_condition(true, plan.reason, message);
+        return degraded_condition(plan.reason, message);
     }
 
     // `lost` means here only that no quorum responds although one should. The members may still
@@ -186,17 +187,17 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
     // The lack of a quorum is more important than these faults.
     if !lost {
         if let Some(message) = damage_message(observed) {
-            return degraded_condition(true, Reason::DataUnreadable, message);
+            return degraded_condition(Reason::DataUnreadable, message);
         }
         if let Some(message) = reason_details(observed, Reason::VolumeLeaving) {
-            return degraded_condition(true, Reason::VolumeLeaving, message);
+            return degraded_condition(Reason::VolumeLeaving, message);
         }
         if let Some(condition) = maintenance::full_store_condition(observed) {
             return condition;
         }
     }
     if let Some(message) = unready_pods_message(observed) {
-        return degraded_condition(true, Reason::PodNotReady, message);
+        return degraded_condition(Reason::PodNotReady, message);
     }
     if let Some(condition) = missing_members_condition(observed) {
         return condition;
@@ -206,9 +207,11 @@ fn degraded(observed: &ObservedCluster, plan: &Plan) -> ConditionUpdate {
         let message = append_cause(observed, Reason::NoQuorum.sentence().into());
         let message = append_unreachable_node(observed, message);
         let message = append_corrupt_members(observed, message);
-        return degraded_condition(true, Reason::NoQuorum, message);
+        return degraded_condition(Reason::NoQuorum, message);
     }
-    degraded_condition(false, Reason::AsWanted, Reason::AsWanted.sentence().into())
+
+    let message = Reason::AsWanted.sentence().to_owned();
+    ConditionUpdate::new(ConditionType::Degraded, false, Reason::AsWanted, message)
 }
 
 /// Returns which members are unreachable, with the known causes; `None` if no member is.
@@ -247,7 +250,7 @@ fn missing_members_condition(observed: &ObservedCluster) -> Option<ConditionUpda
     }
     let (reason, cause) = first_cause(observed)?;
     let message = format!("without a member: {}; {cause}", names.join(", "));
-    Some(degraded_condition(true, reason, message))
+    Some(degraded_condition(reason, message))
 }
 
 fn members_with_corrupt_data(observed: &ObservedCluster) -> impl Iterator<Item = String> {

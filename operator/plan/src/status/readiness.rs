@@ -14,6 +14,13 @@ use crate::{
     reason_details,
 };
 
+/// Whether the cluster that an object names exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterPresence {
+    Exists,
+    Missing,
+}
+
 /// How far the spec of an object is fulfilled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
@@ -86,10 +93,10 @@ impl Readiness {
     /// Returns the readiness of a schedule. It does not depend on the results of the schedule's
     /// backups, because the first one may not be due for a week. `error` describes what is wrong
     /// with the cron expression.
-    pub fn of_schedule(error: Option<&str>, has_cluster: bool) -> Self {
+    pub fn of_schedule(error: Option<&str>, cluster: ClusterPresence) -> Self {
         match error {
             Some(error) => Self::new(Progress::Stalled, Reason::Refused, error),
-            None if has_cluster => {
+            None if cluster == ClusterPresence::Exists => {
                 Self::new(Progress::Ready, Reason::AsWanted, "the schedule is valid")
             }
             None => Self::for_reason(Progress::Waiting, Reason::ClusterMissing),

@@ -151,7 +151,11 @@ fn record(task: &MetaStoreTask, now: &Time) -> TaskRecord {
             Some(_) => status.started_at,
             None => status.started_at.or_else(|| Some(now.clone())),
         },
-        succeeded: status.finished_at.as_ref().map(|_| succeeded == Some(true)),
+        succeeded: if status.finished_at.is_some() {
+            Some(succeeded == Some(true))
+        } else {
+            None
+        },
         finished_at: status.finished_at,
     }
 }

@@ -3,8 +3,8 @@
 use expect_test::{Expect, expect};
 use metastore_plan::build::{initial_cluster, stateful_set, template_hash};
 use metastore_plan::{
-    AcceptedSchemes, ClusterObject, Health, ObservedCluster, Ordinal, PeerScheme, Reason, Step,
-    TlsRollout, plan,
+    AcceptedSchemes, ClusterObject, Health, ObservedCluster, Ordinal, PeerScheme, Reason, Scheme,
+    Step, TlsObservation, TlsRollout, plan,
 };
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
@@ -77,17 +77,30 @@ fn members_accept_plaintext_and_tls_until_all_use_tls() {
 #[test]
 fn a_cluster_without_data_starts_with_tls() {
     let spec = &cluster(TLS_ENABLED).spec;
-    let waiting = TlsRollout::of(spec, Some(AcceptedSchemes::Http), false);
+    let waiting = TlsRollout::of(spec, Some(AcceptedSchemes::Http), Scheme::Http);
     assert_eq!(waiting, TlsRollout::WaitingForCertificates);
-    assert_eq!(waiting.next(false, false, None), TlsRollout::Complete);
+    let new = TlsObservation {
+        is_bootstrapped: false,
+        has_certificates: false,
+        members: None,
+    };
+    let bootstrapped = TlsObservation {
+        is_bootstrapped: true,
+        ..new
+    };
+    let certified = TlsObservation {
+        has_certificates: true,
+        ..bootstrapped
+    };
+    assert_eq!(waiting.next(new), TlsRollout::Complete);
     assert_eq!(
-        waiting.next(true, false, None),
+        waiting.next(bootstrapped),
         TlsRollout::WaitingForCertificates
     );
-    assert_eq!(waiting.next(true, true, None), TlsRollout::InProgress);
+    assert_eq!(waiting.next(certified), TlsRollout::InProgress);
     // Without a quorum the peer URLs are unknown.
     let in_progress = TlsRollout::InProgress;
-    assert_eq!(in_progress.next(true, true, None), in_progress);
+    assert_eq!(in_progress.next(certified), in_progress);
 }
 
 #[test]
@@ -194,9 +207,9 @@ impl SimulatedCluster {
 
     /// Returns the operator's knowledge before it has reached any member.
     fn rollout_state(&self) -> TlsRollout {
-        let was_secure = self.observed.cluster.is_secure();
+        let former = self.observed.cluster.scheme();
         let spec = &self.observed.cluster.spec;
-        TlsRollout::of(spec, Some(accepted_schemes(&self.template)), was_secure)
+        TlsRollout::of(spec, Some(accepted_schemes(&self.template)), former)
     }
 
     fn observe(&mut self) {
@@ -208,7 +221,11 @@ impl SimulatedCluster {
             }
         }
         let members = self.observed.members.as_deref();
-        let tls_rollout = self.rollout_state().next(true, true, members);
+        let tls_rollout = self.rollout_state().next(TlsObservation {
+            is_bootstrapped: true,
+            has_certificates: true,
+            members,
+        });
         self.observed.cluster.tls_rollout = tls_rollout;
         self.observed.template = template_hash(&self.observed.cluster);
     }

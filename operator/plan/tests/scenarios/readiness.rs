@@ -3,7 +3,7 @@
 use expect_test::expect;
 use metastore_crd::BackupStatus;
 use metastore_plan::access::{inactive_condition, user_condition};
-use metastore_plan::status::readiness::{Progress, Readiness};
+use metastore_plan::status::readiness::{ClusterPresence, Progress, Readiness};
 use metastore_plan::{PlanInput, Reason, Rejections};
 use serde_json::json;
 
@@ -99,10 +99,13 @@ fn a_user_may_wait_for_objects_that_are_applied_with_it() {
 /// Otherwise a wrong name would be noticed only when a backup is missing.
 #[test]
 fn a_schedule_is_ready_if_its_cluster_exists() {
-    let progress = |error, has_cluster| Readiness::of_schedule(error, has_cluster).progress;
-    assert_eq!(progress(None, true), Progress::Ready);
-    assert_eq!(progress(None, false), Progress::Waiting);
-    assert_eq!(progress(Some("no such day"), false), Progress::Stalled);
+    let progress = |error, cluster| Readiness::of_schedule(error, cluster).progress;
+    assert_eq!(progress(None, ClusterPresence::Exists), Progress::Ready);
+    assert_eq!(progress(None, ClusterPresence::Missing), Progress::Waiting);
+    assert_eq!(
+        progress(Some("no such day"), ClusterPresence::Missing),
+        Progress::Stalled
+    );
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Pod;
 use metastore_crd::MetaStoreCluster;
-use metastore_plan::{AcceptedSchemes, ClusterObject, Ordinal, TlsRollout};
+use metastore_plan::{AcceptedSchemes, ClusterObject, Ordinal, Scheme, TlsRollout};
 
 use super::assigned_ids::has_assigned_ids;
 
@@ -48,9 +48,12 @@ pub(crate) fn tls_state_from_pods(
         .status
         .as_ref()
         .and_then(|status| status.endpoints.as_ref());
-    let was_secure = endpoints.is_some_and(|urls| urls.starts_with("https://"));
+    let former = match endpoints {
+        Some(urls) if urls.starts_with("https://") => Scheme::Https,
+        _ => Scheme::Http,
+    };
     let accepted = AcceptedSchemes::read(flags.map(String::as_str));
-    TlsRollout::of(&object.spec, accepted, was_secure)
+    TlsRollout::of(&object.spec, accepted, former)
 }
 
 #[cfg(test)]

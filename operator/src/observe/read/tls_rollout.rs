@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Secret;
 use metastore_plan::build::{client_url, peer_url};
 use metastore_plan::certificates::ca_rotation::TlsProbeResult;
 use metastore_plan::names::secrets;
-use metastore_plan::{ClusterObject, Member, PeerScheme, TlsRollout};
+use metastore_plan::{ClusterObject, Member, PeerScheme, TlsObservation, TlsRollout};
 
 use crate::observe::interpret::certificates::Certificates;
 use crate::secret::text_value;
@@ -26,13 +26,14 @@ pub(crate) async fn advance_tls(
     is_bootstrapped: bool,
     tls: &Certificates,
 ) {
-    // A quorum that responds proves the bootstrap, even if the status does not record it.
-    let is_bootstrapped = is_bootstrapped || members.is_some();
-    let observed = members.as_deref();
-    let has_certificates = tls.is_complete(cluster);
-    cluster.tls_rollout = cluster
-        .tls_rollout
-        .next(is_bootstrapped, has_certificates, observed);
+    let observed = TlsObservation {
+        // A quorum that responds proves the bootstrap, even if the status does not record it.
+        is_bootstrapped: is_bootstrapped || members.is_some(),
+        has_certificates: tls.is_complete(cluster),
+        members: members.as_deref(),
+    };
+    cluster.tls_rollout = cluster.tls_rollout.next(observed);
+
     if cluster.tls_rollout == TlsRollout::InProgress
         && let Some(members) = members
     {

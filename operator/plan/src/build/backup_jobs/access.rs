@@ -85,14 +85,12 @@ impl BackupAccess {
             .push(json!({ "name": volume, "persistentVolumeClaim": claim }));
     }
 
-    /// Tells `metastore-archive` if the backup has no change archive, so that the credentials need
-    /// no permission to list the bucket. This is an environment variable, because an older image of
-    /// the members would reject an unknown argument.
-    pub(super) fn add_changes(&mut self, may_have_changes: bool) {
-        if !may_have_changes {
-            self.env
-                .push(json!({ "name": "METASTORE_WITHOUT_CHANGES", "value": "true" }));
-        }
+    /// Tells `metastore-archive` that the backup has no change archive, so that the credentials
+    /// need no permission to list the bucket. This is an environment variable, because an older
+    /// image of the members would reject an unknown argument.
+    pub(super) fn declare_no_changes(&mut self) {
+        self.env
+            .push(json!({ "name": "METASTORE_WITHOUT_CHANGES", "value": "true" }));
     }
 
     fn add_option(&mut self, name: &str, value: Option<&str>) {

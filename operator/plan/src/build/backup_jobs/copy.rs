@@ -20,7 +20,9 @@ pub fn copy_job(cluster: &ClusterObject, backup: &MetaStoreBackup, original: &Ba
     let mut from = backup_access(&original.file);
     let mut to = backup_access(&backup_destination(backup));
     merge_access(&mut from, &mut to);
-    from.add_changes(original.until.is_some());
+    if original.until.is_none() {
+        from.declare_no_changes();
+    }
 
     let sum = original.sha256.iter().map(|sum| format!("--sha256={sum}"));
     let download = container(

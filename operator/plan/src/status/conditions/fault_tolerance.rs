@@ -56,8 +56,13 @@ fn fatal_failure(observed: &ObservedCluster) -> Option<(Reason, String)> {
             let place = place_of(observed, *ordinal)?;
             let is_there = |other: &Ordinal| place_of(observed, *other) == Some(place);
             let names = observed.names_of(serving.iter().copied().filter(is_there));
-            (names.len() > spare)
-                .then(|| format!("{place}, with {}, would end the quorum", names.join(", ")))
+            if names.len() <= spare {
+                return None;
+            }
+            Some(format!(
+                "{place}, with {}, would end the quorum",
+                names.join(", ")
+            ))
         })
     };
 

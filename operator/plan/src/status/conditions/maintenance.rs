@@ -27,7 +27,7 @@ pub(super) fn alarm_condition(observed: &ObservedCluster) -> Option<ConditionUpd
         return None;
     };
     let message = format!("writes are rejected: {message}");
-    Some(degraded_condition(true, reason, message))
+    Some(degraded_condition(reason, message))
 }
 
 /// Returns the condition `Degraded` while the current data fills the quota. A store that recovers
@@ -41,7 +41,7 @@ pub(super) fn full_store_condition(observed: &ObservedCluster) -> Option<Conditi
         return None;
     }
     let message = append_largest_group(observed, message);
-    Some(degraded_condition(true, Reason::StoreFull, message))
+    Some(degraded_condition(Reason::StoreFull, message))
 }
 
 /// Adds to a message which group of keys is the largest. The size of the group is omitted: it
