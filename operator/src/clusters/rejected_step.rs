@@ -2,12 +2,13 @@
 //! it. The reconcile pass reports that object as a conflict in the cluster's status.
 
 use kube::ResourceExt as _;
+use metastore_crd::MetaStoreTask;
 use metastore_plan::build::backup_jobs::{restore_job_name, restore_name, restore_trial_job_name};
 use metastore_plan::build::isolation_pod_name;
-use metastore_plan::{ConflictCause, ObjectConflict, Step};
+use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict, Step};
 
 use crate::apply;
-use crate::observe::{Observation, restore_task};
+use crate::observe::{Observation, active_task};
 use crate::rejection::is_rejected;
 
 /// Returns the conflict about the object that a step could not create or change, if that is why it
@@ -24,7 +25,8 @@ pub(super) fn rejected_object(
         return None;
     }
 
-    let (kind, name) = changed_object(observation, step)?;
+    let cluster = &observation.observed.cluster;
+    let (kind, name) = changed_object(cluster, &observation.tasks, step)?;
     Some(ObjectConflict {
         kind: kind.to_owned(),
         name,
@@ -33,9 +35,12 @@ pub(super) fn rejected_object(
 }
 
 /// Returns the kind and name of the object that a step creates or changes.
-fn changed_object(observation: &Observation, step: &Step) -> Option<(&'static str, String)> {
-    let cluster = &observation.observed.cluster;
-    let task = || restore_task(&observation.tasks)?.0.uid();
+fn changed_object(
+    cluster: &ClusterObject,
+    tasks: &[MetaStoreTask],
+    step: &Step,
+) -> Option<(&'static str, String)> {
+    let task = || active_task(tasks)?.uid();
     match step {
         Step::CreateStatefulSet { .. }
         | Step::Scale { .. }
@@ -48,5 +53,27 @@ fn changed_object(observation: &Observation, step: &Step) -> Option<(&'static st
             Some(("Job", restore_job_name(&task()?)))
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::testing::{default_cluster, resource};
+
+    #[test]
+    fn the_job_that_detaches_a_copy_is_named_after_its_task() {
+        let spec = json!({ "clusterName": "orders", "detachCopy": {} });
+        let task = resource(
+            "detach",
+            json!({ "metadata": { "uid": "7a2e" }, "spec": spec }),
+        );
+        let step = Step::PrepareDetach { incarnation: 1 };
+
+        let object = changed_object(&default_cluster(), &[task], &step);
+
+        assert_eq!(object, Some(("Job", restore_job_name("7a2e"))));
     }
 }
