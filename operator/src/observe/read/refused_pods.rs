@@ -2,10 +2,14 @@
 //! refuse the pod or its claim, for example because of a quota or a policy. Only Kubernetes'
 //! StatefulSet controller receives that response, so the operator asks for it with a dry run.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::serde::Serialize;
 use kube::ResourceExt as _;
-use metastore_plan::{ClusterObject, ConflictCause, ObjectConflict, ObservedCluster, Ordinal};
+use metastore_plan::{
+    ClusterObject, ConflictCause, ObjectConflict, ObservedCluster, Ordinal, Pod, StatefulSetState,
+};
 
 use super::readable::Readable;
 use super::reader::Reader;
@@ -17,9 +21,7 @@ pub(crate) async fn refused_pods(
     reader: &Reader,
     observed: &ObservedCluster,
 ) -> kube::Result<Vec<ObjectConflict>> {
-    let replicas = observed.set.as_ref().map_or(0, |set| set.replicas);
-    let missing = (0..replicas).filter(|ordinal| !observed.pods.contains_key(ordinal));
-    let missing: Vec<_> = missing.collect();
+    let missing = missing_pods(observed.set.as_ref(), &observed.pods);
     let overdue = reader.overdue_pods(&observed.cluster.uid, &missing);
     if overdue.is_empty() {
         return Ok(Vec::new());
@@ -30,6 +32,18 @@ pub(crate) async fn refused_pods(
         .filter(|ordinal| !observed.claims.contains_key(ordinal));
     let unclaimed: Vec<_> = unclaimed.copied().collect();
     check_pods(reader, &observed.cluster, &overdue, &unclaimed).await
+}
+
+/// Returns the ordinals for which the StatefulSet wants a pod and has none. During a recovery it
+/// wants no pods below that of the survivor.
+fn missing_pods(set: Option<&StatefulSetState>, pods: &BTreeMap<Ordinal, Pod>) -> Vec<Ordinal> {
+    let Some(set) = set else {
+        return Vec::new();
+    };
+    let wanted = set.first..set.replicas;
+    wanted
+        .filter(|ordinal| !pods.contains_key(ordinal))
+        .collect()
 }
 
 /// Checks the pods with these `ordinals`, and the claims of those that are `unclaimed`.
@@ -86,12 +100,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::observe::interpret::stateful_set::stateful_set_state;
     use crate::testing::{default_cluster, failure, fake_api, ok};
 
     fn set() -> StatefulSet {
         let mut set = stateful_set(&default_cluster(), 3);
         set["metadata"]["uid"] = json!("set");
         serde_json::from_value(set).unwrap()
+    }
+
+    #[test]
+    fn pods_below_the_survivor_are_not_missing() {
+        let missing = |set: &StatefulSetState| missing_pods(Some(set), &BTreeMap::new());
+        let mut set = stateful_set_state(&set());
+        assert_eq!(missing(&set), [0, 1, 2]);
+
+        set.first = 2;
+        assert_eq!(missing(&set), [2]);
     }
 
     #[test]
