@@ -4,7 +4,7 @@
 //! Guarantees:
 //! - A file is either complete or does not exist.
 //! - After `write` has returned, the file survives a power failure.
-//! - No file is overwritten.
+//! - No file is overwritten, provided that the credentials may read it.
 //! - The required memory does not depend on the size of the file.
 
 use std::io;
@@ -87,7 +87,10 @@ impl BackupLocation {
         match self.store.head(&self.path).await {
             Ok(metadata) => Ok(Some(metadata.size)),
             Err(object_store::Error::NotFound { .. }) => Ok(None),
-            // AWS returns this for a missing file if the key may not list the bucket.
+            // AWS returns this for a missing file if the key may not list the bucket, and backups
+            // must work with such a key. A file that the key may not read gives the same response,
+            // and so counts as missing, too. A backup's file is named after its UID, so
+            // only a repeated run for the same backup can then overwrite it.
             Err(object_store::Error::PermissionDenied { .. }) => Ok(None),
             Err(error) => Err(error).with_context(|| format!("looking for {}", self.path)),
         }

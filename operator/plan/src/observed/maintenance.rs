@@ -81,6 +81,9 @@ impl DatabaseSize {
     /// Returns whether the current data leaves no room for a large write, even after a compaction.
     /// A store that recovers (it compacts old revisions instead of raising NOSPACE) rejects such a
     /// write without an alarm, so its size may never reach the quota.
+    ///
+    /// An empty store is never full, because the CRD requires a quota of at least 16 MiB, which is
+    /// much more than one request.
     pub fn is_full(&self) -> bool {
         self.quota
             .is_some_and(|quota| self.in_use > quota - MAX_REQUEST_BYTES)
