@@ -33,7 +33,7 @@ only_used_by() {
   done < <(find . -mindepth 2 \( -name '.?*' -o -name target \) -prune -o -name Cargo.toml -print | sed 's,^\./,,')
 }
 for crate in metastore-engine metastore-mvcc metastore-state-machine metastore-wal; do forbid "$crate" tokio tonic openraft; done
-forbid metastore-metrics tokio prometheus
+forbid metastore-metrics tokio
 forbid metastore-files tokio metastore-proto
 forbid metastore-past tokio clap metastore-engine
 forbid metastore-bbolt tokio tonic openraft

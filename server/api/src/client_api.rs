@@ -10,7 +10,6 @@ use metastore_grpc::RequestBudget;
 use metastore_metrics::{Collect, Scrape};
 use metastore_node::Node;
 use metastore_transport::pprof::Profiler;
-use prometheus::Registry;
 use tokio_util::sync::CancellationToken;
 
 use crate::caller::Authorizer;
@@ -28,8 +27,6 @@ use crate::trace::{RequestTracer, Tracing};
 
 /// The settings of the client API. Most of them come from flags.
 pub struct Options {
-    /// The registry of all metrics on `/metrics`.
-    pub registry: Registry,
     /// Returns the number of log lines that the process has dropped.
     pub dropped_log_lines: fn() -> u64,
     /// Whether to measure the duration of each gRPC method (`--metrics=extensive`).
@@ -82,17 +79,16 @@ pub struct Options {
 pub struct ClientApi {
     pub(crate) interceptor: Arc<Interceptor>,
     pub(crate) endpoints: Endpoints,
-    pub(crate) exporter: Exporter,
+    pub(crate) exporter: Arc<Exporter>,
     pub(crate) clients: Arc<Clients>,
 }
 
 impl ClientApi {
-    /// Creates the API and registers its metrics. The caller must be in a tokio runtime, because a
-    /// background task is spawned. That task exits when the API is dropped.
-    pub fn new(node: Node, options: Options) -> Result<Arc<Self>, prometheus::Error> {
+    /// Creates the API. The caller must be in a tokio runtime, because a background task is
+    /// spawned. That task exits when the API is dropped.
+    pub fn new(node: Node, options: Options) -> Arc<Self> {
         let clients = Arc::<Clients>::default();
-        let exporter = exporter(&node, &options);
-        options.registry.register(Box::new(exporter.clone()))?;
+        let exporter = Arc::new(exporter(&node, &options));
 
         // The timeout is that of etcd: five seconds for the disks, and two election timeouts.
         let request_timeout = Duration::from_secs(5) + 2 * options.election_timeout;
@@ -146,7 +142,7 @@ impl ClientApi {
                 request_timeout,
             },
             node,
-            registry: options.registry,
+            exporter: exporter.clone(),
             access: options.access,
             gateway: options.gateway.then(|| interceptor.clone()),
             users_by_certificate: options.users_by_certificate,
@@ -154,12 +150,17 @@ impl ClientApi {
             command_line: options.command_line,
         };
 
-        Ok(Arc::new(Self {
+        Arc::new(Self {
             interceptor,
             endpoints,
             exporter,
             clients,
-        }))
+        })
+    }
+
+    /// Returns the source of all metrics on `/metrics`. It remains usable after the API is dropped.
+    pub fn metrics(&self) -> Arc<dyn Collect + Send + Sync> {
+        self.exporter.clone()
     }
 
     /// Changes [`Options::request_memory_bytes`]. Requests in progress keep their memory.

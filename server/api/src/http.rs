@@ -16,16 +16,17 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use hyper::body::Body as _;
 use metastore_grpc::Body;
+use metastore_metrics::Collect;
 use metastore_node::Node;
 use metastore_transport::access::set_allowed_origin;
 use metastore_transport::clean_path::redirect_to_clean_path;
 use metastore_transport::http_response::{document, http_error, method_not_allowed, not_found};
 use metastore_transport::pprof::{self, Profiler};
-use prometheus::{Registry, TextEncoder};
 
 use crate::connection::{ConnectionInfo, RequestBody};
 use crate::gateway;
 use crate::interceptor::Interceptor;
+use crate::metrics::Exporter;
 pub(crate) use health::MemberHealth;
 pub use metastore_transport::access::AccessControl;
 
@@ -50,7 +51,7 @@ pub(crate) enum EndpointSet {
 pub(crate) struct Endpoints {
     pub(crate) node: Node,
     pub(crate) health: MemberHealth,
-    pub(crate) registry: Registry,
+    pub(crate) exporter: Arc<Exporter>,
     pub(crate) access: AccessControl,
     /// Executes the calls of the JSON gateway, if it is enabled.
     pub(crate) gateway: Option<Arc<Interceptor>>,
@@ -153,15 +154,15 @@ impl Endpoints {
 /// Responds to `/metrics`. The metrics are collected on a thread for blocking work, because some of
 /// them are read from the kernel and the engine.
 async fn metrics(endpoints: &Endpoints, headers: &HeaderMap) -> Response<Body> {
-    let registry = endpoints.registry.clone();
+    let exporter = endpoints.exporter.clone();
     let compressed = gzip::is_accepted(headers);
     let text = metastore_blocking::spawn_blocking(move || {
-        let text = TextEncoder::new().encode_to_string(&registry.gather())?;
-        Ok::<_, prometheus::Error>(if compressed {
-            gzip::compress(text.as_bytes())?
+        let text = exporter.scrape().to_sorted_text();
+        if compressed {
+            gzip::compress(text.as_bytes())
         } else {
-            text.into_bytes()
-        })
+            Ok(text.into_bytes())
+        }
     });
 
     match text.await {

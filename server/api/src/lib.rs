@@ -39,7 +39,7 @@ mod unary_response;
 
 pub use self::http::AccessControl;
 pub use client_api::{ClientApi, Options};
-pub use metrics::{Feature, to_prometheus};
+pub use metrics::Feature;
 pub use serve::{
     ClientListener, ConnectionOptions, Listener, ListenerRole, TlsSource, serve_stream,
 };

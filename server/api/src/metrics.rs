@@ -15,7 +15,7 @@ use metastore_node::RequestKind;
 
 pub(crate) use calls::{CallMetrics, RequestMetricsGuard};
 pub(crate) use exporter::Exporter;
-pub use exporter::{Feature, to_prometheus};
+pub use exporter::Feature;
 
 metrics! {
     pub(crate) struct Metrics {

@@ -1,8 +1,8 @@
-//! The types and macros with which the crates of a member declare their metrics.
+//! The types and macros with which the crates of the server declare their metrics.
 //!
 //! Each metric is one row of a macro, in the crate that knows its value. The macro is [`metrics!`]
 //! if the value is counted as events happen, and [`report!`] if it is read when `/metrics` is
-//! requested.
+//! requested. [`Scrape::to_text`] prints the values for Prometheus.
 //!
 //! Guarantees: counting takes no lock and allocates no memory, except for a series with labels.
 //! There is no global state, so one process can have several members.
@@ -11,11 +11,13 @@ mod histogram;
 mod labelled;
 mod number;
 mod scrape;
+mod text;
 
 pub use histogram::{Histogram, HistogramSnapshot, Timer};
 pub use labelled::{BOOLEAN, CounterVec, GaugeVec, HistogramVec, NumberVec};
 pub use number::{Counter, Gauge, GaugeGuard, Number};
 pub use scrape::{Collect, Family, Instrument, Kind, Reading, Scrape, Value};
+pub use text::TEXT_CONTENT_TYPE;
 
 /// Declares a struct of metrics that implements `Default` and [`Collect`]. A row has the field, its
 /// type with the arguments of that type's `new`, the name for Prometheus, and the help text.

@@ -3,6 +3,7 @@
 //!
 //! Guarantees: only methods that exist get a label, so clients cannot create metrics.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -12,8 +13,9 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::HeaderMap;
 use http_body_util::BodyExt;
+use metastore_metrics::{Collect, Counter, Reading, Scrape, report};
 use metastore_proto::description::Method;
-use prometheus::{IntCounter, IntCounterVec, Opts, Registry};
+use parking_lot::RwLock;
 
 /// The names of the status codes in Go, indexed by their numbers.
 const CODES: [&str; 17] = [
@@ -37,26 +39,34 @@ const CODES: [&str; 17] = [
 ];
 const CANCELED: usize = 1;
 const UNKNOWN: usize = 2;
-const LABELS: [&str; 3] = ["grpc_method", "grpc_service", "grpc_type"];
 
-/// The counters of all methods.
+/// The values of the labels `grpc_method`, `grpc_service` and `grpc_type`.
+type MethodLabels = [&'static str; 3];
+
+/// The counters of all methods that have been called.
+#[derive(Default)]
 pub(crate) struct CallMetrics {
-    started: IntCounterVec,
-    handled: IntCounterVec,
-    received: IntCounterVec,
-    sent: IntCounterVec,
+    methods: RwLock<BTreeMap<MethodLabels, Arc<MethodCounters>>>,
+}
+
+#[derive(Default)]
+struct MethodCounters {
+    started: Counter,
+    /// The finished calls, indexed by their status codes.
+    handled: [Counter; CODES.len()],
+    received: Arc<Counter>,
+    sent: Arc<Counter>,
 }
 
 /// A request in progress. It counts as cancelled if it is dropped without a status.
 struct Call {
-    metrics: Arc<CallMetrics>,
-    labels: [&'static str; 3],
+    counters: Arc<MethodCounters>,
     is_handled: bool,
 }
 
 /// Counts the gRPC messages in a body, wherever the borders of its chunks are.
 struct MessageCounter {
-    counter: IntCounter,
+    counter: Arc<Counter>,
     /// The bytes of the next message's prefix that have passed so far.
     prefix: Vec<u8>,
     /// Remaining bytes of the current message.
@@ -64,37 +74,38 @@ struct MessageCounter {
 }
 
 impl CallMetrics {
-    pub(crate) fn new(registry: &Registry) -> Result<Self, prometheus::Error> {
-        let counter = |name: &str, help: &str, labels: &[&str]| {
-            let counter =
-                IntCounterVec::new(Opts::new(format!("grpc_server_{name}"), help), labels)?;
-            registry.register(Box::new(counter.clone()))?;
-            Ok::<_, prometheus::Error>(counter)
-        };
+    /// Returns the counters of a method, and creates them at its first call.
+    fn method(&self, labels: MethodLabels) -> Arc<MethodCounters> {
+        if let Some(counters) = self.methods.read().get(&labels) {
+            return counters.clone();
+        }
+        self.methods.write().entry(labels).or_default().clone()
+    }
+}
 
-        let [method, service, kind] = LABELS;
-        Ok(Self {
-            started: counter(
-                "started_total",
-                "Total number of RPCs started on the server.",
-                &LABELS,
-            )?,
-            handled: counter(
-                "handled_total",
-                "Total number of RPCs completed on the server, regardless of success or failure.",
-                &[method, service, kind, "grpc_code"],
-            )?,
-            received: counter(
-                "msg_received_total",
-                "Total number of RPC stream messages received on the server.",
-                &LABELS,
-            )?,
-            sent: counter(
-                "msg_sent_total",
-                "Total number of gRPC stream messages sent by the server.",
-                &LABELS,
-            )?,
-        })
+impl Collect for CallMetrics {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        let mut started = Vec::new();
+        let mut handled = Vec::new();
+        let mut received = Vec::new();
+        let mut sent = Vec::new();
+        for (&labels, counters) in self.methods.read().iter() {
+            started.push((labels, counters.started.get()));
+            received.push((labels, counters.received.get()));
+            sent.push((labels, counters.sent.get()));
+
+            let [method, service, kind] = labels;
+            for (code, counter) in CODES.into_iter().zip(&counters.handled) {
+                handled.push(([method, service, kind, code], counter.read_if_used()));
+            }
+        }
+
+        report! { scrape,
+            Counter "grpc_server_started_total" ["grpc_method", "grpc_service", "grpc_type"] = started, "Total number of RPCs started on the server.";
+            Counter "grpc_server_handled_total" ["grpc_method", "grpc_service", "grpc_type", "grpc_code"] = handled, "Total number of RPCs completed on the server, regardless of success or failure.";
+            Counter "grpc_server_msg_received_total" ["grpc_method", "grpc_service", "grpc_type"] = received, "Total number of RPC stream messages received on the server.";
+            Counter "grpc_server_msg_sent_total" ["grpc_method", "grpc_service", "grpc_type"] = sent, "Total number of gRPC stream messages sent by the server.";
+        }
     }
 }
 
@@ -115,13 +126,12 @@ pub(crate) async fn count_call(
         return next.run(request).await;
     };
 
-    let labels = [method.name, method.service, kind(method.name)];
-    metrics.started.with_label_values(&labels).inc();
-    let mut received = MessageCounter::new(metrics.received.with_label_values(&labels));
-    let mut sent = MessageCounter::new(metrics.sent.with_label_values(&labels));
+    let counters = metrics.method([method.name, method.service, kind(method.name)]);
+    counters.started.inc();
+    let mut received = MessageCounter::new(counters.received.clone());
+    let mut sent = MessageCounter::new(counters.sent.clone());
     let mut call = Call {
-        metrics,
-        labels,
+        counters,
         is_handled: false,
     };
 
@@ -170,12 +180,8 @@ impl Call {
     /// Counts the call as handled with `code`, unless it is already counted.
     fn finish(&mut self, code: usize) {
         if !std::mem::replace(&mut self.is_handled, true) {
-            let code = code_name(code);
-            let [method, service, kind] = self.labels;
-            let handled = &self.metrics.handled;
-            handled
-                .with_label_values(&[method, service, kind, code])
-                .inc();
+            let handled = &self.counters.handled;
+            handled.get(code).unwrap_or(&handled[UNKNOWN]).inc();
         }
     }
 }
@@ -187,7 +193,7 @@ impl Drop for Call {
 }
 
 impl MessageCounter {
-    fn new(counter: IntCounter) -> Self {
+    fn new(counter: Arc<Counter>) -> Self {
         Self {
             counter,
             prefix: Vec::new(),
@@ -225,7 +231,7 @@ mod tests {
     fn counts_messages_in_chunks_of_any_size() {
         let bytes = [&[0, 0, 0, 0, 3, 1, 2, 3][..], &[0; 5], &[0, 0, 0, 0, 1, 9]].concat();
         for size in 1..=bytes.len() {
-            let mut messages = MessageCounter::new(IntCounter::new("a", "a").expect("a counter"));
+            let mut messages = MessageCounter::new(Arc::default());
             for chunk in bytes.chunks(size) {
                 messages.count(&Bytes::copy_from_slice(chunk));
             }
@@ -235,12 +241,9 @@ mod tests {
 
     #[test]
     fn a_call_has_one_result() {
-        let registry = Registry::new();
-        let metrics = Arc::new(CallMetrics::new(&registry).expect("distinct names"));
-        let labels = ["Range", "etcdserverpb.KV", "unary"];
+        let counters = Arc::new(MethodCounters::default());
         let call = || Call {
-            metrics: metrics.clone(),
-            labels,
+            counters: counters.clone(),
             is_handled: false,
         };
         let mut trailers = HeaderMap::new();
@@ -248,12 +251,35 @@ mod tests {
         call().find_status(&trailers);
         drop(call());
         let handled = |code: &str| {
-            let [method, service, kind] = labels;
-            let handled = metrics
-                .handled
-                .with_label_values(&[method, service, kind, code]);
-            handled.get()
+            let code = CODES.iter().position(|name| *name == code);
+            counters.handled[code.expect("a status code")].get()
         };
         assert_eq!((handled("OK"), handled("Canceled")), (1, 1));
+    }
+
+    #[test]
+    fn only_called_methods_and_returned_codes_have_series() {
+        let metrics = CallMetrics::default();
+        assert_eq!(metrics.scrape().to_sorted_text(), "");
+
+        let counters = metrics.method(["Range", "etcdserverpb.KV", "unary"]);
+        counters.started.inc();
+        let mut call = Call {
+            counters,
+            is_handled: false,
+        };
+        // This is the first number that is no status code.
+        call.finish(CODES.len());
+
+        let text = metrics.scrape().to_sorted_text();
+        let series: Vec<_> = text.lines().filter(|line| !line.starts_with('#')).collect();
+        let labels = r#"grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary""#;
+        let expected = [
+            format!(r#"grpc_server_handled_total{{grpc_code="Unknown",{labels}}} 1"#),
+            format!("grpc_server_msg_received_total{{{labels}}} 0"),
+            format!("grpc_server_msg_sent_total{{{labels}}} 0"),
+            format!("grpc_server_started_total{{{labels}}} 1"),
+        ];
+        assert_eq!(series, expected);
     }
 }

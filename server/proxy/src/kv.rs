@@ -125,7 +125,7 @@ impl KvProxy {
     }
 
     fn count_cached_keys(&self) {
-        let count = i64::try_from(self.0.cache.len()).unwrap_or(i64::MAX);
+        let count = self.0.cache.len() as u64;
         self.0.metrics.cached_keys.set(count);
     }
 
@@ -247,7 +247,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_cached_response_is_not_older_than_the_last_read() {
         let members = KvClient::new(MemberChannel::unreachable());
-        let metrics = Arc::new(Metrics::new().expect("distinct names"));
+        let metrics = Arc::new(Metrics::default());
         let kv = KvProxy::new(members, Namespace::default(), metrics, usize::MAX, true);
         let request = RangeRequest {
             key: "a".into(),

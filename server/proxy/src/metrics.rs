@@ -2,59 +2,40 @@
 //! services update them, and the endpoint `/proxy/metrics` shows them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
-use prometheus::{IntCounter, IntGauge, Registry, TextEncoder};
+use metastore_metrics::{Collect, Counter, Gauge, Scrape, report};
 
 use crate::call_metrics::CallMetrics;
 
 /// The metrics of one proxy.
+#[derive(Default)]
 pub(crate) struct Metrics {
-    registry: Registry,
     /// The counters of the clients' calls.
     pub(crate) calls: Arc<CallMetrics>,
     /// The number of clients' watches that share a watch at a member, without the first client of
-    /// each shared watch.
-    pub(crate) coalesced_watchers: IntGauge,
+    /// each shared watch. It is signed, because a client that leaves can be subtracted a moment
+    /// before another one that has arrived is added.
+    pub(crate) coalesced_watchers: AtomicI64,
     /// The number of responses that clients have got from a shared watch, without those to the
     /// first client of each shared watch.
-    pub(crate) coalesced_events: IntCounter,
-    pub(crate) cached_keys: IntGauge,
-    pub(crate) cache_hits: IntGauge,
-    pub(crate) cache_misses: IntGauge,
+    pub(crate) coalesced_events: Counter,
+    pub(crate) cached_keys: Gauge,
+    pub(crate) cache_hits: Gauge,
+    pub(crate) cache_misses: Gauge,
 }
 
-impl Metrics {
-    pub(crate) fn new() -> Result<Self, prometheus::Error> {
-        let registry = Registry::new();
-        let gauge = |name: &str, help: &str| {
-            let gauge = IntGauge::new(format!("etcd_grpc_proxy_{name}"), help)?;
-            registry.register(Box::new(gauge.clone()))?;
-            Ok::<_, prometheus::Error>(gauge)
-        };
-
-        let coalesced_events = IntCounter::new(
-            "etcd_grpc_proxy_events_coalescing_total",
-            "Total number of events coalescing",
-        )?;
-        registry.register(Box::new(coalesced_events.clone()))?;
-
-        Ok(Self {
-            coalesced_watchers: gauge(
-                "watchers_coalescing_total",
-                "Total number of current watchers coalescing",
-            )?,
-            cached_keys: gauge("cache_keys_total", "Total number of keys/ranges cached")?,
-            cache_hits: gauge("cache_hits_total", "Total number of cache hits")?,
-            cache_misses: gauge("cache_misses_total", "Total number of cache misses")?,
-            coalesced_events,
-            calls: Arc::new(CallMetrics::new(&registry)?),
-            registry,
-        })
-    }
-
-    /// Returns all metrics in the text format of Prometheus.
-    pub(crate) fn page(&self) -> Result<String, prometheus::Error> {
-        TextEncoder::new().encode_to_string(&self.registry.gather())
+impl Collect for Metrics {
+    fn collect_metrics(&self, scrape: &mut Scrape) {
+        let coalesced_watchers = self.coalesced_watchers.load(Ordering::Relaxed);
+        report! { scrape,
+            Gauge "etcd_grpc_proxy_watchers_coalescing_total" = coalesced_watchers, "Total number of current watchers coalescing";
+            Counter "etcd_grpc_proxy_events_coalescing_total" = &self.coalesced_events, "Total number of events coalescing";
+            Gauge "etcd_grpc_proxy_cache_keys_total" = &self.cached_keys, "Total number of keys/ranges cached";
+            Gauge "etcd_grpc_proxy_cache_hits_total" = &self.cache_hits, "Total number of cache hits";
+            Gauge "etcd_grpc_proxy_cache_misses_total" = &self.cache_misses, "Total number of cache misses";
+        }
+        self.calls.collect_metrics(scrape);
     }
 }
 
@@ -64,9 +45,9 @@ mod tests {
 
     #[test]
     fn the_page_names_all_metrics_of_etcd() {
-        let metrics = Metrics::new().expect("distinct names");
+        let metrics = Metrics::default();
         metrics.cache_hits.inc();
-        let page = metrics.page().expect("a page");
+        let page = metrics.scrape().to_sorted_text();
         assert!(
             page.contains("\netcd_grpc_proxy_cache_hits_total 1\n"),
             "{page}"

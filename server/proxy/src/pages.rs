@@ -16,6 +16,7 @@ use http::header::{ALLOW, CONTENT_TYPE, HOST, X_CONTENT_TYPE_OPTIONS};
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use metastore_metrics::{Collect, TEXT_CONTENT_TYPE};
 use metastore_proto::KeyRange;
 use metastore_proto::etcdserverpb::RangeRequest;
 use metastore_transport::stream::Stream;
@@ -36,7 +37,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const WATCH_TIMEOUT: Duration = Duration::from_secs(3);
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_METRICS_BYTES: usize = 16 << 20;
-const METRICS_TYPE: &str = "text/plain; version=0.0.4";
 
 /// What the handlers of the endpoints need.
 pub(crate) struct Pages {
@@ -121,16 +121,14 @@ fn health_page(health: Result<(), String>) -> Response {
 }
 
 async fn proxy_metrics(State(pages): State<Arc<Pages>>) -> Response {
-    match pages.metrics.page() {
-        Ok(page) => ([(CONTENT_TYPE, METRICS_TYPE)], page).into_response(),
-        Err(error) => error_page(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()),
-    }
+    let page = pages.metrics.scrape().to_sorted_text();
+    ([(CONTENT_TYPE, TEXT_CONTENT_TYPE)], page).into_response()
 }
 
 async fn member_metrics(State(pages): State<Arc<Pages>>) -> Response {
     let page = timeout(METRICS_TIMEOUT, read_metrics(&pages.members)).await;
     match page.map_err(anyhow::Error::from).flatten() {
-        Ok(page) => ([(CONTENT_TYPE, METRICS_TYPE)], page).into_response(),
+        Ok(page) => ([(CONTENT_TYPE, TEXT_CONTENT_TYPE)], page).into_response(),
         Err(error) => {
             tracing::warn!(%error, "failed to read the metrics of a member");
             error_page(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error")

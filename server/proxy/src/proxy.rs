@@ -95,7 +95,7 @@ impl Proxy {
         // fails, because the proxy repeats them at another member.
         let repeatable = members.with_traffic(Traffic::Repeatable);
         let leases = LeaseClient::new(members.clone()).max_decoding_message_size(max);
-        let metrics = Arc::new(Metrics::new()?);
+        let metrics = Arc::new(Metrics::default());
         let namespace = Namespace::new(&options.namespace);
         let stopping = CancellationToken::new();
         let leader = LeaderState::default();

@@ -71,7 +71,7 @@ pub(super) async fn serve_clients(
         .map(TraceExporter::open)
         .transpose()?;
     let options = client_api_options(config, tokens, trace_exporter.as_ref());
-    let client_api = ClientApi::new(node.clone(), options)?;
+    let client_api = ClientApi::new(node.clone(), options);
 
     let resizing = super::memory::follow_limit(config.memory, node.clone(), client_api.clone());
     let _resizing = AbortOnDropHandle::new(tokio::spawn(resizing));
@@ -251,7 +251,6 @@ fn client_api_options(
     trace_exporter: Option<&TraceExporter>,
 ) -> metastore_api::Options {
     metastore_api::Options {
-        registry: prometheus::Registry::new(),
         dropped_log_lines: crate::logging::dropped_lines,
         extensive_metrics: config.http.extensive_metrics,
         election_timeout: config.raft.election,

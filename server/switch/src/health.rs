@@ -3,6 +3,7 @@
 
 use axum::body::Body;
 use http::{Response, StatusCode, Uri};
+use metastore_metrics::{Scrape, report};
 use metastore_transport::http_response::{PLAIN, document, http_error, plain};
 use metastore_transport::query;
 
@@ -39,17 +40,16 @@ pub(crate) fn respond(member: &WaitingMember, uri: &Uri) -> Option<Response<Body
             document(PLAIN, r#"{"health":"true","reason":""}"#)
         }
         "health" => unavailable(r#"{"health":"false","reason":"RAFT NO LEADER"}"#),
-        "metrics" => document(PLAIN, format!("{METRICS} {}\n", u8::from(is_ready()))),
+        "metrics" => document(PLAIN, scrape(is_ready()).to_text()),
         _ => return None,
     })
 }
 
-/// The text of `/metrics`. The value of the last metric is missing, and is appended for each
-/// request.
-const METRICS: &str = "\
-# HELP metastore_switch_waiting The member waits until a majority runs MetaStore.
-# TYPE metastore_switch_waiting gauge
-metastore_switch_waiting 1
-# HELP etcd_server_has_leader Whether the member can forward to a quorum of etcd.
-# TYPE etcd_server_has_leader gauge
-etcd_server_has_leader";
+fn scrape(is_ready: bool) -> Scrape {
+    let mut scrape = Scrape::default();
+    report! { scrape,
+        Gauge "metastore_switch_waiting" = true, "The member waits until a majority runs MetaStore.";
+        Gauge "etcd_server_has_leader" = is_ready, "Whether the member can forward to a quorum of etcd.";
+    }
+    scrape
+}

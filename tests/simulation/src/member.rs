@@ -15,13 +15,13 @@ use metastore_api::{AccessControl, ClientApi, ConnectionOptions, TokenProvider, 
 use metastore_data_dir::{DataDirectory, Identity, IdentityError, Location};
 use metastore_engine::Kind;
 use metastore_member_id::MemberId;
+use metastore_metrics::Collect;
 use metastore_node::{
     Access, Connect, ConsistencyChecks, DataState, Failure, InitialMember, Limits, MemberRules,
     Node, Options, PeerStream, StartError, Versions,
 };
 use metastore_repair::{Cause, Flags, Outcome, Repairer};
 use parking_lot::Mutex;
-use prometheus::Registry;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -94,7 +94,8 @@ pub(crate) struct Member {
     node: Arc<Mutex<Option<Node>>>,
     failure: Arc<Mutex<Option<MemberFailure>>>,
     is_ready: Arc<Mutex<bool>>,
-    registry: Registry,
+    /// None until the member serves clients.
+    metrics: Arc<Mutex<Option<Arc<dyn Collect + Send + Sync>>>>,
 }
 
 impl Member {
@@ -138,7 +139,8 @@ impl Member {
 
     /// Returns a metric without labels, if the member serves clients.
     pub(crate) fn metric(&self, name: &str) -> Option<f64> {
-        metrics::value(&self.registry.gather(), name)
+        let source = self.metrics.lock().clone()?;
+        metrics::value(&source.scrape().families, name)
     }
 
     /// Returns why the member has failed.
@@ -221,16 +223,18 @@ impl Member {
 
     /// Serves clients until a metric exceeds its limit.
     async fn serve(&self, network: &Network, node: &Node, config: &MemberConfig) -> Result<()> {
-        let mut options = api_options(self.registry.clone());
+        let mut options = api_options();
         if config.features.has_limits {
             options.response_memory_bytes = small_limits::RESPONSE_MEMORY_BYTES;
         }
-        let api = ClientApi::new(node.clone(), options)?;
+        let api = ClientApi::new(node.clone(), options);
+        let source = api.metrics();
+        *self.metrics.lock() = Some(source.clone());
         serve_clients(network, self.address, api);
         *self.is_ready.lock() = true;
         loop {
             sleep(METRICS_INTERVAL).await;
-            metrics::check(&self.registry.gather())?;
+            metrics::check(&source.scrape().families)?;
         }
     }
 }
@@ -328,9 +332,8 @@ async fn connect(network: Network, from: Address, url: String) -> io::Result<Box
     Ok(Box::new(network.connect(from, &url).await?))
 }
 
-fn api_options(registry: Registry) -> metastore_api::Options {
+fn api_options() -> metastore_api::Options {
     metastore_api::Options {
-        registry,
         dropped_log_lines: || 0,
         extensive_metrics: false,
         election_timeout: ELECTION,

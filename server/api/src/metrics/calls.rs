@@ -153,15 +153,10 @@ impl Drop for RequestMetricsGuard {
 
 #[cfg(test)]
 mod tests {
-    use prometheus::TextEncoder;
-
-    use super::super::exporter::to_prometheus;
     use super::*;
 
     fn exported(metrics: &CallMetrics) -> String {
-        let families = to_prometheus(metrics.scrape());
-        let text = TextEncoder::new().encode_to_string(&families);
-        text.expect("encodes")
+        metrics.scrape().to_text()
     }
 
     #[test]

@@ -1,13 +1,10 @@
-//! Collects the metrics of all parts of a member, and converts them to the types of the
-//! `prometheus` crate. The [`Exporter`] is registered in the registry that `/metrics` reads.
+//! Collects the metrics of all parts of a member for `/metrics`.
 
 use std::sync::Arc;
 
 use metastore_grpc::RequestBudget;
-use metastore_metrics::{Collect, Family, Kind, Scrape, Value, report};
+use metastore_metrics::{Collect, Scrape, report};
 use metastore_node::Node;
-use prometheus::core::{Collector, Desc};
-use prometheus::proto::{self, Metric, MetricFamily, MetricType};
 
 use super::{CallMetrics, Metrics, process};
 use crate::response_budget::ResponseBudget;
@@ -21,7 +18,6 @@ pub struct Feature {
     pub enabled: bool,
 }
 
-#[derive(Clone)]
 pub(crate) struct Exporter {
     pub(crate) node: Node,
     pub(crate) metrics: Arc<Metrics>,
@@ -50,82 +46,4 @@ impl Collect for Exporter {
             Counter "metastore_log_dropped_lines_total" = (self.dropped_log_lines)(), "Log lines that were dropped because an output was too slow or failed.";
         }
     }
-}
-
-impl Collector for Exporter {
-    /// Returns no descriptions. The Prometheus registry needs them only to find duplicate names,
-    /// and the test that compares the metrics with the documentation finds those, too.
-    fn desc(&self) -> Vec<&Desc> {
-        Vec::new()
-    }
-
-    fn collect(&self) -> Vec<MetricFamily> {
-        to_prometheus(self.scrape())
-    }
-}
-
-/// Converts metrics for the encoders of the `prometheus` crate. Families without a series are
-/// omitted.
-pub fn to_prometheus(scrape: Scrape) -> Vec<MetricFamily> {
-    let families = scrape.families.iter();
-    let families = families.filter(|family| !family.series.is_empty());
-    families.map(convert_family).collect()
-}
-
-fn convert_family(family: &Family) -> MetricFamily {
-    let mut converted = MetricFamily::default();
-    converted.set_name(family.name.to_owned());
-    converted.set_help(family.help.to_owned());
-    converted.set_field_type(match family.kind {
-        Kind::Counter => MetricType::COUNTER,
-        Kind::Gauge => MetricType::GAUGE,
-        Kind::Histogram => MetricType::HISTOGRAM,
-    });
-
-    for (values, value) in &family.series {
-        let mut labels: Vec<_> = family.labels.iter().zip(values).collect();
-        labels.sort_unstable();
-        let labels = labels.into_iter().map(|(name, value)| {
-            let mut label = proto::LabelPair::default();
-            label.set_name((*name).to_owned());
-            label.set_value(value.clone());
-            label
-        });
-
-        let mut metric = convert_value(family.kind, value);
-        metric.set_label(labels.collect());
-        converted.mut_metric().push(metric);
-    }
-    converted
-}
-
-fn convert_value(kind: Kind, value: &Value) -> Metric {
-    let mut metric = Metric::default();
-    match value {
-        Value::Number(number) if kind == Kind::Counter => {
-            let mut counter = proto::Counter::default();
-            counter.set_value(*number);
-            metric.set_counter(counter);
-        }
-        Value::Number(number) => {
-            let mut gauge = proto::Gauge::default();
-            gauge.set_value(*number);
-            metric.set_gauge(gauge);
-        }
-        Value::Histogram(snapshot) => {
-            let buckets = snapshot.buckets.iter().map(|&(bound, count)| {
-                let mut bucket = proto::Bucket::default();
-                bucket.set_upper_bound(bound);
-                bucket.set_cumulative_count(count);
-                bucket
-            });
-
-            let mut histogram = proto::Histogram::default();
-            histogram.set_bucket(buckets.collect());
-            histogram.set_sample_count(snapshot.count);
-            histogram.set_sample_sum(snapshot.sum);
-            metric.set_histogram(histogram);
-        }
-    }
-    metric
 }

@@ -66,7 +66,7 @@ async fn serves_unix_sockets() {
 #[tokio::test(flavor = "multi_thread")]
 async fn serves_connections_without_a_socket() {
     let server = TestServer::start().await;
-    let api = ClientApi::new(server.node.clone(), api_options()).expect("new metrics");
+    let api = ClientApi::new(server.node.clone(), api_options());
     let (mut client, stream) = tokio::io::duplex(1 << 16);
     let task = tokio::spawn(serve_stream(api, ConnectionOptions::default(), stream));
     let request = b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";

@@ -72,7 +72,7 @@ impl TestServer {
         let (name, urls) = (options.name.clone(), options.client_urls.clone());
         let node = Node::start(options).await.expect("member starts");
         node.wait_ready(&name, &urls).await;
-        let api = ClientApi::new(node.clone(), api).expect("new metrics");
+        let api = ClientApi::new(node.clone(), api);
         let address = match &listener {
             Listener::Tcp(listener) => listener.local_addr().ok(),
             Listener::Unix(_) => None,
@@ -122,7 +122,6 @@ impl Drop for TestServer {
 
 pub(crate) fn api_options() -> Options {
     Options {
-        registry: prometheus::Registry::new(),
         dropped_log_lines: || 0,
         extensive_metrics: false,
         election_timeout: Duration::from_millis(200),

@@ -9,7 +9,7 @@ use crate::fixture::{TestServer, api_options};
 #[tokio::test]
 async fn the_documentation_lists_each_metric_once_with_type_and_labels() {
     let server = TestServer::start().await;
-    let api = ClientApi::new(server.node.clone(), api_options()).expect("new metrics");
+    let api = ClientApi::new(server.node.clone(), api_options());
     let mut declared = Vec::new();
     for mut family in api.scrape().families {
         family.labels.sort_unstable();

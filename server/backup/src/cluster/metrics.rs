@@ -1,7 +1,7 @@
 //! The metrics of `metastore backup`. The first three have the same names as those of a member with
 //! `--backup-dir`.
 
-use metastore_metrics::{Collect, Scrape, metrics};
+use metastore_metrics::metrics;
 
 metrics! {
     pub struct ClusterMetrics {
@@ -10,12 +10,5 @@ metrics! {
         errors: Counter = "metastore_backup_errors_total", "Failed attempts to save a snapshot or changes.";
         verified: Counter = "metastore_backup_verified_total", "Backups that --verify has restored with the hash of the cluster.";
         unverified: Counter = "metastore_backup_unverified_total", "Finished backups for which --verify has failed or was not possible.";
-    }
-}
-
-impl ClusterMetrics {
-    /// Returns the current values.
-    pub fn read(&self) -> Scrape {
-        self.scrape()
     }
 }

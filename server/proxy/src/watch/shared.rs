@@ -51,7 +51,7 @@ impl SharedWatch {
                     && !response.canceled
                 {
                     let other_clients = clients.load(Ordering::Relaxed).saturating_sub(1);
-                    metrics.coalesced_events.inc_by(other_clients as u64);
+                    metrics.coalesced_events.add(other_clients as u64);
                     recent.push(response, watch.revision());
                 }
                 recent.end();
@@ -69,7 +69,8 @@ impl SharedWatch {
     /// Counts a client while it reads from this watch.
     pub(super) fn reader(&self) -> Reader<'_> {
         if self.clients.fetch_add(1, Ordering::Relaxed) > 0 {
-            self.metrics.coalesced_watchers.inc();
+            let watchers = &self.metrics.coalesced_watchers;
+            watchers.fetch_add(1, Ordering::Relaxed);
         }
         Reader(self)
     }
@@ -92,7 +93,8 @@ async fn receive(
 impl Drop for Reader<'_> {
     fn drop(&mut self) {
         if self.0.clients.fetch_sub(1, Ordering::Relaxed) > 1 {
-            self.0.metrics.coalesced_watchers.dec();
+            let watchers = &self.0.metrics.coalesced_watchers;
+            watchers.fetch_sub(1, Ordering::Relaxed);
         }
     }
 }

@@ -152,7 +152,7 @@ mod tests {
             &members,
             usize::MAX,
             Namespace::default(),
-            Arc::new(Metrics::new().expect("distinct names")),
+            Arc::new(Metrics::default()),
         );
         let range = KeyRange::single(&"a".into());
         let shared = |token| {

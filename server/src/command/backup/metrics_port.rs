@@ -8,16 +8,15 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use clap::Args;
-use metastore_api::to_prometheus;
 use metastore_backup::ClusterMetrics;
+use metastore_metrics::{Collect, TEXT_CONTENT_TYPE};
 use metastore_transport::listen::{self, BoundListener};
 use metastore_transport::tls::{ServerTls, TlsOptions, Version, cipher};
 use metastore_transport::url::Url;
-use prometheus::{TEXT_FORMAT, TextEncoder};
 use tokio_util::sync::CancellationToken;
 
 use crate::command::port::{self, ConnectionOptions, Port};
@@ -171,10 +170,8 @@ impl MetricsPort {
 }
 
 async fn render(State(metrics): State<Arc<ClusterMetrics>>) -> Response {
-    match TextEncoder::new().encode_to_string(&to_prometheus(metrics.read())) {
-        Ok(text) => ([(header::CONTENT_TYPE, TEXT_FORMAT)], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response(),
-    }
+    let text = metrics.scrape().to_text();
+    ([(header::CONTENT_TYPE, TEXT_CONTENT_TYPE)], text).into_response()
 }
 
 fn version(name: &str) -> Result<Version, &'static str> {

@@ -1,7 +1,7 @@
 //! Checks that the queues and caches of a member stay small, by the metrics that it exports.
 
 use anyhow::{Result, ensure};
-use prometheus::proto::MetricFamily;
+use metastore_metrics::{Family, Value};
 
 /// The maximum values. The clients of a simulation send some hundred requests per second at most, and watch a few ranges,
 /// so more means that a member does not release something.
@@ -16,14 +16,11 @@ const LIMITS: [(&str, f64); 7] = [
 ];
 
 /// Fails if a metric is missing or exceeds its limit.
-pub(crate) fn check(families: &[MetricFamily]) -> Result<()> {
+pub(crate) fn check(families: &[Family]) -> Result<()> {
     for (name, limit) in LIMITS {
-        let mut named = families.iter().filter(|family| family.name() == name);
-        let values = named.next().map(MetricFamily::get_metric);
-        let values = values.unwrap_or_default();
+        let values = numbers(families, name);
         ensure!(!values.is_empty(), "the metric {name} is missing");
         for value in values {
-            let value = value.get_gauge().get_value();
             ensure!(value <= limit, "{name} is {value}, more than {limit}");
         }
     }
@@ -31,27 +28,35 @@ pub(crate) fn check(families: &[MetricFamily]) -> Result<()> {
 }
 
 /// Returns the value of a gauge or a counter without labels.
-pub(crate) fn value(families: &[MetricFamily], name: &str) -> Option<f64> {
-    let family = families.iter().find(|family| family.name() == name)?;
-    let metric = family.get_metric().first()?;
-    Some(metric.get_gauge().get_value() + metric.get_counter().get_value())
+pub(crate) fn value(families: &[Family], name: &str) -> Option<f64> {
+    numbers(families, name).first().copied()
+}
+
+/// Returns the value of each series of a gauge or a counter.
+fn numbers(families: &[Family], name: &str) -> Vec<f64> {
+    let named = families.iter().filter(|family| family.name == name);
+    let series = named.flat_map(|family| &family.series);
+    let numbers = series.filter_map(|(_, value)| match value {
+        Value::Number(number) => Some(*number),
+        Value::Histogram(_) => None,
+    });
+    numbers.collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use prometheus::{Gauge, Registry};
+    use metastore_metrics::{Kind, Scrape};
 
     use super::*;
 
     /// Returns the metrics of a member, one of which has this value.
-    fn metrics(changed: &str, value: f64) -> Vec<MetricFamily> {
-        let registry = Registry::new();
+    fn metrics(changed: &str, value: f64) -> Vec<Family> {
+        let mut scrape = Scrape::default();
         for (name, _) in LIMITS {
-            let gauge = Gauge::new(name, "text").expect("a valid name");
-            gauge.set(if name == changed { value } else { 1.0 });
-            registry.register(Box::new(gauge)).expect("a new name");
+            let value = if name == changed { value } else { 1.0 };
+            scrape.add(Kind::Gauge, name, "text", value);
         }
-        registry.gather()
+        scrape.families
     }
 
     #[test]
