@@ -20,12 +20,13 @@ use metastore_change_archive::FailedSide;
 use metastore_migration::SourceCluster;
 use metastore_proto::etcdserverpb::StatusResponse;
 use metastore_snapshot::STORAGE_VERSION;
+use metastore_throttle::Throttle;
 use metastore_transport::remote::{ClusterAccess, explain};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use crate::errors::{LOG_INTERVAL, Throttle};
+use crate::errors::LOG_INTERVAL;
 use crate::layout::Name;
 use crate::snapshot::{Part, PartSender, SnapshotReader};
 use crate::source::{ArchiveRequest, ArchiveTask, Position, Refresh, Source, Terms, Users};
@@ -122,7 +123,7 @@ impl Cluster {
                 connection: Arc::clone(connection),
                 report: None,
                 users: None,
-                failure_log: Throttle::default(),
+                failure_log: Throttle::new(LOG_INTERVAL),
             }),
         })
     }
@@ -179,7 +180,7 @@ impl Cluster {
                 state.connection = connection.next();
                 state.users = None;
                 state.report = None;
-                if state.failure_log.try_pass(LOG_INTERVAL) {
+                if state.failure_log.try_pass(Instant::now()) {
                     let error = explain(&error);
                     tracing::warn!(
                         error,

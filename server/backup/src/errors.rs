@@ -8,6 +8,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use metastore_change_archive::{FailedSide, Failure};
+use metastore_throttle::Throttle;
 
 use crate::directory::BackupDirectory;
 use crate::layout::Name;
@@ -18,11 +19,20 @@ pub(crate) const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const SPARED_LOG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Counts each error in the metrics, and logs at most one error of each kind per `LOG_INTERVAL`.
-#[derive(Default)]
 pub(crate) struct ErrorLog {
     failed_read: Throttle,
     failed_write: Throttle,
     unusable_directory: Throttle,
+}
+
+impl Default for ErrorLog {
+    fn default() -> Self {
+        Self {
+            failed_read: Throttle::new(LOG_INTERVAL),
+            failed_write: Throttle::new(LOG_INTERVAL),
+            unusable_directory: Throttle::new(LOG_INTERVAL),
+        }
+    }
 }
 
 impl ErrorLog {
@@ -37,14 +47,14 @@ impl ErrorLog {
                 format!("write to {}", terms.directory),
             ),
         };
-        if throttle.try_pass(LOG_INTERVAL) {
+        if throttle.try_pass(Instant::now()) {
             tracing::warn!(error = failure.message, "failed to {action}; retrying");
         }
     }
 
     pub(crate) fn report_unusable(&mut self, source: &dyn Source, directory: &Path, error: &str) {
         source.count_error();
-        if self.unusable_directory.try_pass(LOG_INTERVAL) {
+        if self.unusable_directory.try_pass(Instant::now()) {
             let Terms {
                 directory: flag,
                 process,
@@ -73,8 +83,9 @@ impl SparedLog {
             .retain(|(name, _), _| directory.backups.contains_key(name));
 
         for Spared { name, exception } in spared {
-            let throttle = self.throttles.entry((*name, *exception)).or_default();
-            if throttle.try_pass(SPARED_LOG_INTERVAL) {
+            let entry = self.throttles.entry((*name, *exception));
+            let throttle = entry.or_insert_with(|| Throttle::new(SPARED_LOG_INTERVAL));
+            if throttle.try_pass(Instant::now()) {
                 let files = directory.backup(*name).snapshot.with_extension("*");
                 tracing::warn!(files = %files.display(), "{}", describe(terms.store, *exception));
             }
@@ -98,21 +109,4 @@ fn describe(store: &str, exception: Exception) -> String {
         "keeping a backup beyond the limits, because {cause}, so it may be the last good copy; \
          restore it, or move its files to another disk, or delete them if you do not need it"
     )
-}
-
-/// Limits how often a message is logged.
-#[derive(Default)]
-pub(crate) struct Throttle {
-    last_passed: Option<Instant>,
-}
-
-impl Throttle {
-    /// Returns true at most once in each interval.
-    pub(crate) fn try_pass(&mut self, interval: Duration) -> bool {
-        if self.last_passed.is_some_and(|at| at.elapsed() < interval) {
-            return false;
-        }
-        self.last_passed = Some(Instant::now());
-        true
-    }
 }

@@ -32,6 +32,7 @@ use metastore_proto::metastorepb::UsageResponse;
 use metastore_proto::requests::command;
 use metastore_raft::RaftHandle;
 use metastore_state_machine::{Error as ApplyError, StateView};
+use metastore_throttle::Throttle;
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -69,8 +70,8 @@ pub struct Quota {
     metrics: Arc<QuotaMetrics>,
     /// The size that the store had when the groups were last compared with their share.
     size_at_share_check: AtomicU64,
-    next_share_warning: Mutex<Instant>,
-    next_full_warning: Mutex<Instant>,
+    share_warnings: Mutex<Throttle>,
+    full_warnings: Mutex<Throttle>,
 }
 
 /// Allows a command to be proposed. The command counts as in flight until this is dropped.
@@ -140,8 +141,8 @@ impl Quota {
             view,
             metrics,
             size_at_share_check: AtomicU64::new(0),
-            next_share_warning: Mutex::new(Instant::now()),
-            next_full_warning: Mutex::new(Instant::now()),
+            share_warnings: Mutex::new(Throttle::new(WARNING_INTERVAL)),
+            full_warnings: Mutex::new(Throttle::new(WARNING_INTERVAL)),
         }
     }
 
@@ -332,7 +333,7 @@ impl Quota {
     }
 
     fn count_rejection(&self, scope: &Scope) {
-        if *scope == Scope::Store && is_warning_due(&self.next_full_warning) {
+        if *scope == Scope::Store && self.full_warnings.lock().try_pass(Instant::now()) {
             self.warn_full("the store is full; rejecting writes that add data");
         }
         let quota = match scope {
@@ -402,7 +403,7 @@ impl Quota {
     fn warn_of_large_group(&self, share: u64) {
         if let Some((group, usage)) = self.scopes.largest_group_with_share().map(named_usage)
             && usage.total_bytes() > share
-            && is_warning_due(&self.next_share_warning)
+            && self.share_warnings.lock().try_pass(Instant::now())
         {
             tracing::warn!(
                 group,
@@ -425,16 +426,4 @@ impl Collect for Quota {
         self.metrics.collect_metrics(scrape);
         self.scopes.report(self.recovery.is_active(), scrape);
     }
-}
-
-/// Returns whether the time `next` for a warning has come. If so, `next` is moved to the end of the
-/// following interval.
-fn is_warning_due(next: &Mutex<Instant>) -> bool {
-    let mut next = next.lock();
-    let now = Instant::now();
-    let is_due = now >= *next;
-    if is_due {
-        *next = now + WARNING_INTERVAL;
-    }
-    is_due
 }

@@ -6,7 +6,6 @@
 //! So the offer of a follower is never settled, and that of a leader is not always. Only a settled
 //! offer can lead to a consent, or let the member join with its new id.
 
-use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
@@ -17,6 +16,7 @@ use metastore_node::{Connect, InitialMember, Node, Severity};
 use metastore_proto::peerpb::repair_server::Repair;
 use metastore_proto::peerpb::{OfferRequest, OfferResponse};
 use metastore_raft::KnownHistory;
+use metastore_throttle::Throttle;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
@@ -77,8 +77,8 @@ pub(crate) struct Service {
     replaced: watch::Sender<Option<OfferRequest>>,
     /// When the last settled offer has arrived.
     leader_called: Mutex<Option<Instant>>,
-    /// When each recent reason was logged.
-    logged: Mutex<BTreeMap<String, Instant>>,
+    /// The reasons that were logged recently.
+    logged: Mutex<Throttle<String>>,
 }
 
 impl Service {
@@ -101,7 +101,7 @@ impl Service {
             has_consented: AtomicBool::new(false),
             replaced: watch::Sender::default(),
             leader_called: Mutex::default(),
-            logged: Mutex::default(),
+            logged: Mutex::new(Throttle::with_max_keys(LOG_INTERVAL, MAX_LOGGED_REASONS)),
         }
     }
 
@@ -287,22 +287,20 @@ impl Service {
     /// other member calls. A reason that persists is logged again after `LOG_INTERVAL`, so the
     /// silence must last longer than that.
     pub(crate) fn is_silent(&self) -> bool {
-        self.logged
-            .lock()
-            .values()
-            .all(|time| time.elapsed() > 2 * LOG_INTERVAL)
+        let last_logged = self.logged.lock().last_passed();
+        last_logged.is_none_or(|time| time.elapsed() > 2 * LOG_INTERVAL)
     }
 
     /// Returns whether a reason should be logged now, and records that it is.
     fn is_due(&self, reason: &str) -> bool {
         let mut logged = self.logged.lock();
-        logged.retain(|_, time| time.elapsed() < LOG_INTERVAL);
-        let is_due =
-            !reason.is_empty() && logged.len() < MAX_LOGGED_REASONS && !logged.contains_key(reason);
-        if is_due {
-            logged.insert(reason.to_owned(), Instant::now());
+        let now = Instant::now();
+        if reason.is_empty() {
+            // Nothing is logged, but `is_silent` no longer counts the expired reasons.
+            logged.forget_expired(now);
+            return false;
         }
-        is_due
+        logged.try_pass_key(reason.to_owned(), now)
     }
 }
 

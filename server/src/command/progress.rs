@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use metastore_throttle::Throttle;
 use parking_lot::Mutex;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -20,7 +21,7 @@ const PRINT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Prints the progress, and reports whether the user has interrupted the command.
 pub(super) struct ProgressPrinter {
-    last_printed: Mutex<Instant>,
+    throttle: Mutex<Throttle>,
     signal_count: Arc<AtomicUsize>,
 }
 
@@ -39,7 +40,7 @@ impl ProgressPrinter {
         });
 
         Ok(Self {
-            last_printed: Mutex::new(Instant::now()),
+            throttle: Mutex::new(Throttle::delayed(PRINT_INTERVAL, Instant::now())),
             signal_count,
         })
     }
@@ -47,9 +48,8 @@ impl ProgressPrinter {
     /// Prints a line of progress, unless the previous one is too recent. Returns `Break` if the
     /// user has interrupted the command.
     pub(super) fn report(&self, text: impl FnOnce() -> String) -> ControlFlow<()> {
-        let mut last_printed = self.last_printed.lock();
-        if last_printed.elapsed() > PRINT_INTERVAL {
-            *last_printed = Instant::now();
+        let mut throttle = self.throttle.lock();
+        if throttle.try_pass(Instant::now()) {
             self.print(&text());
         }
 

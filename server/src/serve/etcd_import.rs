@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use metastore_data_dir::etcd::{EtcdDirectory, ImportProgress};
 use metastore_node::min_lease_ttl;
+use metastore_throttle::Throttle;
 
 use super::wrong_directory;
 use crate::config::Config;
@@ -93,13 +94,12 @@ pub(super) fn start(directory: &mut EtcdDirectory) -> anyhow::Result<()> {
 fn log_progress(
     is_cancelled: Arc<AtomicBool>,
 ) -> impl FnMut(ImportProgress) -> ControlFlow<()> + Send + 'static {
-    let mut last = Instant::now();
+    let mut throttle = Throttle::delayed(LOG_INTERVAL, Instant::now());
     move |progress| {
         if is_cancelled.load(Ordering::Relaxed) {
             return ControlFlow::Break(());
         }
-        if last.elapsed() >= LOG_INTERVAL {
-            last = Instant::now();
+        if throttle.try_pass(Instant::now()) {
             init_daemon::notify_still_starting();
             tracing::info!(
                 records = progress.records,

@@ -9,7 +9,7 @@
 use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use metastore_change_archive::{
@@ -20,11 +20,12 @@ use metastore_migration::SourceCluster;
 use metastore_proto::etcdserverpb::{HashKvResponse, WatchResponse};
 use metastore_snapshot::{Integrity, SnapshotFile};
 use metastore_state_machine::Lease;
+use metastore_throttle::Throttle;
 use tokio::time::sleep;
 use tonic::Streaming;
 
 use super::connection::{Connection, REQUEST_TIMEOUT, is_out_of_range};
-use crate::errors::{LOG_INTERVAL, Throttle};
+use crate::errors::LOG_INTERVAL;
 use crate::retention::marks::MIN_RAISED_REVISIONS;
 use crate::source::{ArchiveRequest, STOP_TIMEOUT, Start, WRITE_INTERVAL};
 
@@ -62,13 +63,13 @@ pub(super) async fn archive(
         revision_after_stop: Cell::new(None),
     };
 
-    let mut throttle = Throttle::default();
+    let mut throttle = Throttle::new(LOG_INTERVAL);
     let mut observe = |update| match update {
         // The caller would count this failure in the metric of errors, which is meant for failures
         // of the directory. So it is logged here, and the caller only sees `Idle`. A member that is
         // down shows in the metric of the lag.
         ArchiveProgress::Retrying(failure) if failure.side == FailedSide::Source => {
-            if !request.stop.is_cancelled() && throttle.try_pass(LOG_INTERVAL) {
+            if !request.stop.is_cancelled() && throttle.try_pass(Instant::now()) {
                 tracing::warn!(
                     error = failure.message,
                     "failed to watch the cluster; trying the next endpoint"

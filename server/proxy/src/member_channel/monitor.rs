@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures::stream::{select_all, unfold};
 use futures::{Stream, StreamExt};
+use metastore_throttle::Throttle;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
@@ -34,8 +35,8 @@ pub(super) struct Monitor {
     leader: LeaderState,
     /// The time of the first response without a leader since the last one with a leader.
     leaderless_since: Option<Instant>,
-    /// The endpoints that were warned about recently, with the time of each warning.
-    warnings: Vec<(String, Instant)>,
+    /// The endpoints that were warned about recently.
+    warnings: Throttle<String>,
 }
 
 impl Monitor {
@@ -44,7 +45,7 @@ impl Monitor {
             members,
             leader,
             leaderless_since: None,
-            warnings: Vec::new(),
+            warnings: Throttle::new(WARNING_INTERVAL),
         }
     }
 
@@ -143,10 +144,8 @@ impl Monitor {
     }
 
     fn warn(&mut self, endpoint: &str, status: &Status) {
-        let warnings = &mut self.warnings;
-        warnings.retain(|(_, time)| time.elapsed() < WARNING_INTERVAL);
-        if warnings.iter().all(|(url, _)| url != endpoint) {
-            warnings.push((endpoint.to_owned(), Instant::now()));
+        let now = Instant::now().into_std();
+        if self.warnings.try_pass_key(endpoint.to_owned(), now) {
             let error = status.message();
             tracing::warn!(endpoint, error, "failed to connect to a member");
         }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use metastore_peer::Connect;
+use metastore_throttle::Throttle;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -31,8 +32,7 @@ pub(crate) struct OwnProcess {
     /// The address at which another process has stood in for this member, according to a witness.
     /// It is only used in the error message, if this process turns out to lack entries of that one.
     stand_in_address: Mutex<Option<String>>,
-    /// When a twin was last logged.
-    twin_logged: Mutex<Option<Instant>>,
+    twin_warnings: Mutex<Throttle>,
 }
 
 impl OwnProcess {
@@ -42,7 +42,7 @@ impl OwnProcess {
             progress_at_start: read_progress(log, applied),
             is_cleared: watch::Sender::default(),
             stand_in_address: Mutex::default(),
-            twin_logged: Mutex::default(),
+            twin_warnings: Mutex::new(Throttle::new(LOG_INTERVAL)),
         }
     }
 
@@ -86,12 +86,7 @@ impl OwnProcess {
     /// Returns whether the caller should log a warning about a twin now. If so, records the time,
     /// so that further calls return false for `LOG_INTERVAL`.
     pub(crate) fn is_twin_log_due(&self) -> bool {
-        let mut logged = self.twin_logged.lock();
-        if logged.is_some_and(|time| time.elapsed() < LOG_INTERVAL) {
-            return false;
-        }
-        *logged = Some(Instant::now());
-        true
+        self.twin_warnings.lock().try_pass(Instant::now())
     }
 }
 
