@@ -1,8 +1,8 @@
 //! A scrape: the values of all metrics at one time.
 //!
 //! For each request of `/metrics`, the client API passes an empty [`Scrape`] to the parts of the
-//! member. Each part adds its metrics in [`Collect::collect_metrics`], and the API then responds with
-//! the text of the result.
+//! member. Each part adds its metrics in [`Collect::collect_metrics`], and the API then responds
+//! with the text of the result.
 
 use std::time::Duration;
 
