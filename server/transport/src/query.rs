@@ -26,6 +26,10 @@ fn decode(text: &str) -> Option<String> {
             b'%' => {
                 let (digits, tail) = rest.split_at_checked(2)?;
                 rest = tail;
+                // `from_str_radix` alone would accept a sign, as in `%+5`.
+                if !digits.iter().all(u8::is_ascii_hexdigit) {
+                    return None;
+                }
                 u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?
             }
             byte => *byte,
@@ -53,5 +57,10 @@ mod tests {
     fn values_are_decoded() {
         assert_eq!(all("exclude=a%20b+c", "exclude"), ["a b c"]);
         assert!(all("exclude=%zz&exclude=%2", "exclude").is_empty());
+    }
+
+    #[test]
+    fn an_escape_with_a_sign_is_invalid() {
+        assert_eq!(all("exclude=%+5&exclude=%41", "exclude"), ["A"]);
     }
 }
