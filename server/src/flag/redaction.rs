@@ -1,6 +1,8 @@
 //! Hides the passwords in the values of flags. The member calls this before it shows its arguments
 //! or environment variables in the log or in an HTTP response.
 
+use std::ffi::OsStr;
+
 use metastore_transport::url::{REDACTED, redact_passwords};
 
 /// The flags whose whole value is hidden. The value of `discovery-user` may be `name:password`.
@@ -15,8 +17,8 @@ pub(super) fn redact_value(flag: &str, value: &str) -> String {
     }
 }
 
-/// Returns the command line with its passwords hidden.
-pub fn redact_arguments(arguments: impl IntoIterator<Item = String>) -> Vec<String> {
+/// Returns the command line with its passwords hidden. Bytes that are not UTF-8 are replaced.
+pub fn redact_arguments(arguments: impl IntoIterator<Item = impl AsRef<OsStr>>) -> Vec<String> {
     // This is true after a secret flag without `=`, whose value is the next argument.
     let mut hides_next = false;
     let redact_next = |argument: String| {
@@ -40,11 +42,17 @@ pub fn redact_arguments(arguments: impl IntoIterator<Item = String>) -> Vec<Stri
         }
     };
 
-    arguments.into_iter().map(redact_next).collect()
+    arguments
+        .into_iter()
+        .map(|argument| argument.as_ref().to_string_lossy().into_owned())
+        .map(redact_next)
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::ffi::OsStrExt;
+
     use super::*;
 
     #[test]
@@ -58,6 +66,16 @@ mod tests {
                 "metastore --name=a --discovery-password=x=y -discovery-user a:b --data-dir c"
             ),
             "metastore --name=a --discovery-password=******** -discovery-user ******** --data-dir c"
+        );
+    }
+
+    #[test]
+    fn an_argument_need_not_be_utf8() {
+        let name = OsStr::from_bytes(b"--name=a\xff");
+        let password = OsStr::from_bytes(b"--discovery-password=\xff");
+        assert_eq!(
+            redact_arguments([name, password]),
+            ["--name=a\u{fffd}", "--discovery-password=********"]
         );
     }
 }

@@ -265,7 +265,7 @@ fn client_api_options(
         access: access_control(config),
         read_peer_urls,
         gateway: config.grpc.gateway,
-        command_line: redact_arguments(std::env::args()),
+        command_line: redact_arguments(std::env::args_os()),
         tracing: trace_exporter.map(TraceExporter::tracing),
         profiles: config.profiles.then(|| Arc::new(ProcessProfiler) as _),
         tokens,
