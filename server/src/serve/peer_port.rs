@@ -158,14 +158,16 @@ where
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
     use std::task::Poll;
 
+    use axum::http::{HeaderMap, HeaderValue};
     use futures::FutureExt;
     use metastore_proto::peerpb::SENDER_KEY;
     use metastore_transport::connection_limit::Limited;
     use metastore_transport::http2::HEADER_READ_TIMEOUT;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
-    use tokio::time::Instant;
+    use tokio::time::{Instant, timeout};
 
     use super::*;
 
@@ -257,5 +259,23 @@ mod tests {
             time_until_closed(stream).await.as_secs(),
             HEADER_READ_TIMEOUT.as_secs()
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_of_a_member_just_before_the_timeout_keeps_the_connection() {
+        let (full_limit, _open) = limit_at_capacity().await;
+        let usage = Usage::default();
+        let mut headers = HeaderMap::new();
+        usage.record(&headers);
+
+        // The next check is at 5 s, when the connection of another client is closed.
+        let mut closing = pin!(usage.wait_for_timeout(&full_limit));
+        let result = timeout(Duration::from_millis(4750), &mut closing).await;
+        assert!(result.is_err(), "closed before the timeout");
+
+        headers.insert(SENDER_KEY, HeaderValue::from_static("7"));
+        usage.record(&headers);
+        let result = timeout(Duration::from_secs(60), closing).await;
+        assert!(result.is_err(), "closed although a member uses it");
     }
 }

@@ -43,8 +43,12 @@ impl Usage {
         let mut checks = interval(CHECK_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
-        while !self.is_member.load(Relaxed) {
+        loop {
             checks.tick().await;
+            if self.is_member.load(Relaxed) {
+                return std::future::pending().await;
+            }
+
             let has_request = self.has_request.load(Relaxed);
             let is_port_full = limit.is_reached();
             let timeout = match (has_request, is_port_full) {
@@ -58,7 +62,5 @@ impl Usage {
                 return;
             }
         }
-
-        std::future::pending().await
     }
 }
