@@ -47,16 +47,27 @@ pub(crate) async fn recover(client: &Client, error: ClientError) -> Result<(), C
     Ok(())
 }
 
-/// Executes a transaction. If the token is outdated, the transaction was not executed, and is
-/// repeated with a new token.
-pub(crate) async fn execute_txn(client: &Client, txn: Txn) -> Result<TxnResponse, ClientError> {
-    match client.kv_client().txn(txn.clone()).await {
-        Err(error) if is_stale(&error) => {
-            client.refresh_token().await?;
-            client.kv_client().txn(txn).await
-        }
-        result => result,
+/// Sends a request. If the token is outdated, the request was not executed, and is sent once more
+/// with a new token.
+pub(crate) async fn retry_if_stale<T, F>(
+    client: &Client,
+    send: impl Fn() -> F,
+) -> Result<T, ClientError>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    match send().await {
+        Err(error) if is_stale(&error) => {}
+        result => return result,
     }
+    client.refresh_token().await?;
+    send().await
+}
+
+/// Executes a transaction, and repeats it with a new token if the old one is outdated.
+pub(crate) async fn execute_txn(client: &Client, txn: Txn) -> Result<TxnResponse, ClientError> {
+    let send = || async { client.kv_client().txn(txn.clone()).await };
+    retry_if_stale(client, send).await
 }
 
 /// Reads keys, and repeats the request with a new token if the old one is outdated.
@@ -65,13 +76,8 @@ pub(crate) async fn get_keys(
     key: &[u8],
     options: GetOptions,
 ) -> Result<GetResponse, ClientError> {
-    match client.kv_client().get(key, Some(options.clone())).await {
-        Err(error) if is_stale(&error) => {
-            client.refresh_token().await?;
-            client.kv_client().get(key, Some(options)).await
-        }
-        result => result,
-    }
+    let send = || async { client.kv_client().get(key, Some(options.clone())).await };
+    retry_if_stale(client, send).await
 }
 
 /// Returns whether users or roles have changed since the client's token was signed (etcd:
@@ -98,9 +104,12 @@ fn is_transient(error: &ClientError) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use tonic::Status;
 
     use super::*;
+    use crate::unresponsive_server;
 
     #[test]
     fn transient_errors_are_retried() {
@@ -132,5 +141,23 @@ mod tests {
         }
         let denied = Status::permission_denied("etcdserver: permission denied");
         assert!(!is_stale(&ClientError::GRpcStatus(denied)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_request_with_a_stale_token_is_sent_again() {
+        // This client has no password, so it refreshes its token without a request.
+        let (_server, client) = unresponsive_server::client().await;
+        for (text, expected_attempts) in [
+            ("etcdserver: revision of auth store is old", 2),
+            ("etcdserver: permission denied", 1),
+        ] {
+            let attempts = Cell::new(0);
+            let send = || async {
+                attempts.set(attempts.get() + 1);
+                Err::<(), _>(ClientError::GRpcStatus(Status::invalid_argument(text)))
+            };
+            assert!(retry_if_stale(&client, send).await.is_err());
+            assert_eq!(attempts.get(), expected_attempts, "{text}");
+        }
     }
 }

@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::Error;
-use crate::error::{RETRY_INTERVAL, recover};
+use crate::error::{RETRY_INTERVAL, recover, retry_if_stale};
 
 /// Number of renewals in one TTL. It is the same as in etcd's Go client.
 const RENEWALS_PER_TTL: u32 = 3;
@@ -173,13 +173,13 @@ impl Session {
     /// Errors of revoking the lease. A missing lease is not an error.
     pub async fn close(self) -> Result<(), Error> {
         self.inner.renewal_task.abort();
-        let result = self
-            .inner
-            .client
-            .lease_client()
-            .revoke(self.inner.lease)
-            .await;
-        match result {
+
+        // A revocation needs the permission for the keys of the lease, so the cluster rejects an
+        // outdated token. It accepts such a token for granting a lease, and for reading its TTL.
+        let client = self.client();
+        let lease = self.lease();
+        let revoke = || async { client.lease_client().revoke(lease).await };
+        match retry_if_stale(client, revoke).await {
             Err(ClientError::GRpcStatus(status)) if status.code() == tonic::Code::NotFound => {
                 Ok(())
             }

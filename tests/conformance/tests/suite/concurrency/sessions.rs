@@ -100,6 +100,11 @@ fn a_session_outlives_a_change_of_roles_that_invalidates_its_token() -> Result<(
             })
         });
         transaction.await?;
+
+        // The token is checked only for a lease that has keys.
+        let _lock = Mutex::new(&session, "a/lock").lock().await?;
+        role_add("the last").execute(&root).await?;
+        session.close().await?;
         Ok(())
     })
 }
