@@ -20,7 +20,7 @@ use super::console::write_line;
 use super::past_state::PastArgs;
 use super::print::{self, OutputArgs};
 use super::progress::ProgressPrinter;
-use super::values;
+use super::values::{self, Key};
 use changes::{Range, read_changes};
 use report::{BurstRow, Report, Row, VersionRow};
 
@@ -60,32 +60,6 @@ pub(super) struct Arguments {
     past: PastArgs,
     #[command(flatten)]
     output: OutputArgs,
-}
-
-/// The bytes of `--key` or `--prefix`.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Key(Vec<u8>);
-
-impl Key {
-    /// Parses a text in which `\xff` stands for a byte.
-    fn parse(text: &str) -> Result<Self, &'static str> {
-        // `main` has replaced each byte of the arguments that is not UTF-8 with this character.
-        if text.contains(char::REPLACEMENT_CHARACTER) {
-            return Err("write each byte that is not UTF-8 like \\xff");
-        }
-
-        let mut parts = text.split("\\x");
-        let mut key = Vec::from(parts.next().unwrap_or_default());
-        for part in parts {
-            let digits = part
-                .get(..2)
-                .filter(|it| it.bytes().all(|it| it.is_ascii_hexdigit()));
-            let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-            key.push(byte.ok_or("\\x needs two hexadecimal digits; a backslash is \\x5c")?);
-            key.extend_from_slice(&part.as_bytes()[2..]);
-        }
-        Ok(Self(key))
-    }
 }
 
 pub(super) fn run(arguments: &[String]) -> ExitCode {

@@ -28,6 +28,7 @@ use super::past_state::{ENGINE, PastArgs, open_files, reach_target};
 use super::print::{self, OutputArgs};
 use super::private_copy::PrivateCopy;
 use super::progress::ProgressPrinter;
+use super::values::Key;
 use live::{LiveCluster, is_about_key};
 
 /// The size of the keys and values of the past state that are in memory at once.
@@ -43,9 +44,9 @@ const MAX_CONCURRENT_REQUESTS: usize = 16;
 #[command(after_help = "Example:
   metastore undelete /var/lib/metastore/backups --until-revision 81233 --prefix /app/ --endpoints 127.0.0.1:2379 --yes")]
 pub(super) struct Arguments {
-    /// The beginning of the keys. An empty one selects all keys.
-    #[arg(long)]
-    prefix: String,
+    /// The beginning of the keys. An empty one selects all keys. \xff stands for a byte.
+    #[arg(long, value_parser = Key::parse)]
+    prefix: Key,
     /// Create the keys.
     #[arg(long)]
     yes: bool,
@@ -145,7 +146,7 @@ fn undelete(arguments: &Arguments) -> anyhow::Result<()> {
     let revision = reach_target(&recovery, &engine, restored, &progress)?;
 
     let (past, _writer) = Store::open(engine, metastore_mvcc::Options::default())?;
-    check_past(&past, &arguments.prefix, &progress)?;
+    check_past(&past, &arguments.prefix.0, &progress)?;
     progress.print(&live.describe(revision));
 
     let mut counts = Counts::default();
@@ -187,20 +188,20 @@ fn refusal(store: &str, key: &[u8]) -> String {
 }
 
 /// Returns the query for the keys with a prefix.
-fn query_of(prefix: &str) -> Query {
+fn query_of(prefix: &[u8]) -> Query {
     // No key is empty, so the range of all keys begins at the byte 0.
-    let first = if prefix.is_empty() { "\0" } else { prefix };
-    Query::range(first.to_owned(), prefix_end(prefix))
+    let first = if prefix.is_empty() { b"\0" } else { prefix };
+    Query::range(first.to_vec(), prefix_end(prefix))
 }
 
 /// Fails if the past state has no key with the prefix, or if Kubernetes has used it. The check of
 /// the live cluster is not enough, because the keys that reveal Kubernetes can be among the deleted
 /// ones.
-fn check_past(past: &Store, prefix: &str, progress: &ProgressPrinter) -> anyhow::Result<()> {
+fn check_past(past: &Store, prefix: &[u8], progress: &ProgressPrinter) -> anyhow::Result<()> {
     // The names of all keys are checked, and also the values of those with the prefix.
     let all_keys = Query {
         keys_only: true,
-        ..query_of("")
+        ..query_of(b"")
     };
     for query in [all_keys, query_of(prefix)] {
         let mut cursor = past.range_cursor(query)?;
@@ -217,8 +218,9 @@ fn check_past(past: &Store, prefix: &str, progress: &ProgressPrinter) -> anyhow:
     let Query { key, end, .. } = query_of(prefix);
     ensure!(
         past.count_keys(&key, &end) > 0,
-        "that state has no key with the prefix {prefix:?}: name a state before the deletion, \
-         whose revision `metastore history --deleted` prints"
+        "that state has no key with the prefix \"{}\": name a state before the deletion, \
+         whose revision `metastore history --deleted` prints",
+        printable_key(prefix)
     );
     Ok(())
 }
@@ -231,7 +233,7 @@ async fn visit_keys(
     counts: &mut Counts,
     progress: &ProgressPrinter,
 ) -> anyhow::Result<()> {
-    let mut cursor = past.range_cursor(query_of(&arguments.prefix))?;
+    let mut cursor = past.range_cursor(query_of(&arguments.prefix.0))?;
     while let Some(page) = cursor.next(PAGE_BYTES)? {
         live.renew_token().await?;
         let live = &*live;
@@ -291,4 +293,31 @@ fn print_line(line: &Line, output: &OutputArgs) {
     };
     let text = format!("{action:19} {}\n", line.key);
     write_line(io::stdout(), &output.select(text, line));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(prefix: &str) -> Result<Arguments, clap::Error> {
+        Arguments::try_parse_from(["undelete", "backups", "--prefix", prefix])
+    }
+
+    #[test]
+    fn an_escape_in_the_prefix_stands_for_a_byte() {
+        let arguments = parse(r"/app/\xfe").expect("valid");
+        let query = query_of(&arguments.prefix.0);
+        assert_eq!(query.key, &b"/app/\xfe"[..]);
+        assert_eq!(query.end, &b"/app/\xff"[..]);
+
+        assert!(parse(r"/app/\xf").is_err());
+    }
+
+    #[test]
+    fn an_empty_prefix_selects_all_keys() {
+        let arguments = parse("").expect("valid");
+        let query = query_of(&arguments.prefix.0);
+        assert_eq!(query.key, "\0");
+        assert_eq!(query.end, "\0");
+    }
 }

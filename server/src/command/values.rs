@@ -1,5 +1,5 @@
 //! The parsers for values that the flags of several subcommands share. They parse numbers in Go's
-//! notation, as etcdutl does, and times and durations as people type them.
+//! notation, as etcdutl does, times and durations as people type them, and keys with escapes.
 
 use std::io;
 
@@ -37,6 +37,32 @@ pub(super) fn time(text: &str) -> Result<i64, moment::Error> {
         &format!("{text:?} means {}\n", moment::describe(&time)),
     );
     Ok(time.timestamp().as_millisecond())
+}
+
+/// The bytes of `--key` or `--prefix`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Key(pub(super) Vec<u8>);
+
+impl Key {
+    /// Parses a text in which `\xff` stands for a byte.
+    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+        // `main` has replaced each byte of the arguments that is not UTF-8 with this character.
+        if text.contains(char::REPLACEMENT_CHARACTER) {
+            return Err("write each byte that is not UTF-8 like \\xff");
+        }
+
+        let mut parts = text.split("\\x");
+        let mut key = Vec::from(parts.next().unwrap_or_default());
+        for part in parts {
+            let digits = part
+                .get(..2)
+                .filter(|it| it.bytes().all(|it| it.is_ascii_hexdigit()));
+            let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+            key.push(byte.ok_or("\\x needs two hexadecimal digits; a backslash is \\x5c")?);
+            key.extend_from_slice(&part.as_bytes()[2..]);
+        }
+        Ok(Self(key))
+    }
 }
 
 #[cfg(test)]
