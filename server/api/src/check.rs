@@ -11,4 +11,4 @@ mod txn;
 
 pub(crate) use kv::{delete_range, put, range, range_stream};
 pub(crate) use size::{message_limit, proposal_size};
-pub(crate) use txn::{encoded_txn, txn};
+pub(crate) use txn::{decode_txn, encoded_txn, txn};

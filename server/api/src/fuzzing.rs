@@ -7,9 +7,8 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use metastore_fuzzing::Decoder;
-use metastore_grpc::{Encoding, decode, for_each_message};
+use metastore_grpc::{Encoding, for_each_message};
 use metastore_proto::description::METHODS;
-use metastore_proto::etcdserverpb::TxnRequest;
 use metastore_proto::requests::{IntoOp, put, txn};
 use prost::Message;
 
@@ -70,8 +69,7 @@ const TEXTS: [&str; 3] = [
 
 /// Checks and decodes a transaction in the same steps as the KV service.
 fn check_txn(message: Bytes) -> Result<(), RpcError> {
-    check::encoded_txn(&message, MAX_TXN_OPS)?;
-    let txn: TxnRequest = decode(message)?;
+    let txn = check::decode_txn(message, MAX_TXN_OPS)?;
     check::txn(&txn, MAX_TXN_OPS)
 }
 

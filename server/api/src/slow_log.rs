@@ -167,8 +167,8 @@ impl SlowLog {
             Method::Put => decode(message).ok().map(KvRequest::Put),
             Method::DeleteRange => decode(message).ok().map(KvRequest::DeleteRange),
             Method::Txn => {
-                check::encoded_txn(&message, self.node.limits().max_txn_ops).ok()?;
-                decode(message).ok().map(KvRequest::Txn)
+                let max_ops = self.node.limits().max_txn_ops;
+                check::decode_txn(message, max_ops).ok().map(KvRequest::Txn)
             }
             _ => None,
         }

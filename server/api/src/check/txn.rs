@@ -1,6 +1,8 @@
-//! Validates transactions, including nested ones. The KV service calls [`encoded_txn`] before it
-//! decodes a transaction, and [`txn`] afterwards.
+//! Validates transactions, including nested ones. The KV service decodes a transaction with
+//! [`decode_txn`], and then calls [`txn`].
 
+use bytes::Bytes;
+use metastore_grpc::decode;
 use metastore_proto::etcdserverpb::request_op::Request;
 use metastore_proto::etcdserverpb::{RequestOp, TxnRequest};
 use metastore_proto::nesting::count_messages;
@@ -15,6 +17,12 @@ const MESSAGES_PER_OP: usize = 100;
 /// on average. Nested transactions can have far more operations than a flat list, and messages of
 /// this size do not need much more memory when they are decoded.
 const USUAL_MESSAGE_BYTES: usize = 8;
+
+/// Decodes a transaction, unless it has far too many operations or is nested too deeply.
+pub(crate) fn decode_txn(message: Bytes, max_ops: usize) -> Result<TxnRequest, RpcError> {
+    encoded_txn(&message, max_ops)?;
+    Ok(decode(message)?)
+}
 
 /// Rejects an encoded transaction with far too many operations, before it is decoded. An encoded
 /// operation can be as short as two bytes, and needs a hundred times as much memory when it is

@@ -32,9 +32,9 @@ impl KvService {
         message: Bytes,
     ) -> LargeReply {
         let size = message.len();
-        check::encoded_txn(&message, self.node.limits().max_txn_ops)?;
-        let txn = decode(message.clone())?;
-        if let Err(error) = check::txn(&txn, self.node.limits().max_txn_ops) {
+        let max_ops = self.node.limits().max_txn_ops;
+        let txn = check::decode_txn(message.clone(), max_ops)?;
+        if let Err(error) = check::txn(&txn, max_ops) {
             // `reject` proposes nothing. It returns `error`, unless the store is too full for the
             // transaction: as in etcd, that error comes first.
             return Err(self.submitter.reject(Request::Txn(txn), error).await);
