@@ -150,6 +150,9 @@ impl Renewal {
 
         let age = self.at.elapsed();
         (age < self.ttl() / REUSED_PART).then(|| {
+            // Rounding down would cost each of several concurrent renewals a whole second, and
+            // would turn a TTL of 1 into 0, which means that the lease is gone. In return, the
+            // lease can expire up to a second earlier than the response says.
             let remaining = (self.ttl() - age).as_secs_f64().ceil();
             LeaseKeepAliveResponse {
                 ttl: remaining as i64,

@@ -158,6 +158,8 @@ fn framed(message: Bytes) -> Body {
 
 /// Converts a status of the crate `grpc` to one of tonic.
 fn convert(status: grpc::Status) -> Status {
+    // This is the code of etcd's `ErrGRPCRequestTooManyRequests`. A member sends `Unknown` only
+    // because etcd's server does. etcd's client recognizes the error by its text.
     if status == grpc::Status::OVER_BUDGET {
         return Status::resource_exhausted(status.text());
     }

@@ -222,7 +222,8 @@ impl LeaseService {
             // A deletion that is being applied detaches its keys from their leases one after
             // another, so the response could list only some keys although all of them still exist.
             // Therefore the entries that are already committed are applied first. This does not
-            // wait for a deletion that is committed later.
+            // wait for a deletion that is committed later, and neither does etcd's
+            // `leaseTimeToLive`.
             self.node.wait_all_applied().await?;
         }
 

@@ -375,6 +375,9 @@ impl Persister {
     /// Returns the checkpoints that will never be written, merged into one; parts after the last
     /// applied value are left out. Returns `None` if the thread continues. If it is about to end,
     /// this waits for that.
+    ///
+    /// The result has no [`Checkpoint::running_row`]. It is only used to export a snapshot file,
+    /// which does not contain that row.
     pub(crate) fn unwritten(&self) -> Option<Checkpoint> {
         let mut state = self.state.lock();
         if !state.stop && !state.health_failed() {

@@ -87,7 +87,9 @@ impl Compactor {
     }
 
     /// Calls `done` when the compaction at `revision` has finished; at once if it already has, or
-    /// if the store is stopped.
+    /// if the store is stopped. A stopped store resumes the compaction when it is opened again.
+    /// etcd, too, reports success for a physical compaction that its stop has interrupted
+    /// (`compact` in `server/storage/mvcc/kvstore.go`).
     pub(crate) fn on_done(&self, revision: i64, done: DoneCallback) {
         let mut state = self.state.lock();
         if state.finished < revision && !state.stop {

@@ -210,7 +210,11 @@ impl Recovery {
         };
         let this = self.clone();
         tokio::spawn(async move {
-            if let Err(error) = this.compact().await.and(this.disarm().await) {
+            // The alarms are disarmed even if the compaction has failed. They would also reject the
+            // writes that free space, and the admission limits the size without them.
+            let compacted = this.compact().await;
+            let disarmed = this.disarm().await;
+            if let Err(error) = compacted.and(disarmed) {
                 tracing::warn!(%error, "failed to free space at the quota; the next write tries again");
                 tokio::time::sleep(RETRY_INTERVAL).await;
             }
