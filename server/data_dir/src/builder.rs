@@ -61,13 +61,11 @@ pub fn build_data_dir<T>(
 
     // All members of the new cluster must start with the same vote, so each votes for the lowest
     // ID.
-    let first = identity.members.iter().map(|member| member.id).min();
+    let members = identity.members.iter();
+    let first = members.map(|member| MemberId::new(member.id)).min();
     build_with_log(location, identity, bytes, fill, |data_directory| {
         let log = data_directory.log().to_owned();
-        Ok(initial_log::create_initial_log(
-            log,
-            MemberId::new(first.unwrap_or_default()),
-        )?)
+        Ok(initial_log::create_initial_log(log, first)?)
     })
 }
 

@@ -11,6 +11,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use metastore_engine::replace_file;
+use metastore_member_id::MemberId;
 use metastore_raft::DataState;
 use metastore_state_machine::membership::identity::InitialMember;
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ pub(crate) const FILE: &str = "IDENTITY";
 /// The ids of the cluster and the member, and the initial members.
 pub struct Identity {
     pub cluster_id: u64,
-    pub member_id: u64,
+    pub member_id: MemberId,
     /// The initial members. They are not used any more once the member has a log.
     pub members: Vec<InitialMember>,
     /// Whether the member joins an existing cluster.
@@ -96,9 +97,10 @@ impl Identity {
 #[cfg(any(test, feature = "fuzzing"))]
 impl Identity {
     /// Returns the identity of the only member of a cluster.
-    pub(crate) fn example(member_id: u64) -> Self {
+    pub(crate) fn example(number: u64) -> Self {
+        let member_id = MemberId::new(number);
         let member = InitialMember {
-            id: member_id,
+            id: member_id.get(),
             name: "m1".to_owned(),
             peer_urls: vec!["http://127.0.0.1:2380".to_owned()],
         };
@@ -131,7 +133,7 @@ fn read(path: &Path) -> io::Result<Option<Identity>> {
 
     Ok(Some(Identity {
         cluster_id: id(&stored.cluster_id)?,
-        member_id: id(&stored.member_id)?,
+        member_id: MemberId::new(id(&stored.member_id)?),
         joins: stored.joins,
         members: stored
             .members
@@ -155,7 +157,7 @@ fn write(path: &Path, identity: &Identity) -> io::Result<()> {
 
     let stored = StoredIdentity {
         cluster_id: hex(identity.cluster_id),
-        member_id: hex(identity.member_id),
+        member_id: hex(identity.member_id.get()),
         joins: identity.joins,
         members: identity.members.iter().map(member).collect(),
     };
@@ -175,7 +177,7 @@ mod tests {
         let identity = Identity::example(u64::MAX);
         write(&path, &identity).expect("written");
         let stored = read(&path).expect("read").expect("present");
-        assert_eq!((stored.cluster_id, stored.member_id), (7, u64::MAX));
+        assert_eq!((stored.cluster_id, stored.member_id.get()), (7, u64::MAX));
         assert_eq!(stored.members, identity.members);
         assert!(stored.joins);
     }
@@ -186,7 +188,7 @@ mod tests {
         let path = root.path().join(FILE);
         fs::write(&path, r#"{"cluster_id":"7","member_id":"8"}"#).expect("written");
         let stored = read(&path).expect("read").expect("present");
-        assert_eq!((stored.cluster_id, stored.member_id), (7, 8));
+        assert_eq!((stored.cluster_id, stored.member_id.get()), (7, 8));
         assert!(stored.members.is_empty());
     }
 }

@@ -97,7 +97,7 @@ struct Saver<'a> {
     kind: Kind,
     path: &'a Path,
     salvage: Option<AtGap>,
-    member_id: Option<u64>,
+    member_id: Option<MemberId>,
     log: SalvagedLog,
     /// Whether the log's own files show that no entry follows the last one.
     has_log_end: bool,
@@ -315,13 +315,8 @@ impl Saver<'_> {
         let at_gap = self.salvage.unwrap_or(AtGap::Stop);
         let has_position = incomplete.is_none_or(|known| known.has_applied);
         if has_position || at_gap == AtGap::Continue {
-            let replayed = apply_log(
-                &self.log,
-                &mut machine,
-                self.member_id.map(MemberId::new),
-                at_gap,
-            )
-            .context("apply the log")?;
+            let replayed = apply_log(&self.log, &mut machine, self.member_id, at_gap)
+                .context("apply the log")?;
             saved.unconfirmed_entries = replayed.unconfirmed_entries;
 
             if !has_position {

@@ -306,7 +306,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("temporary directory");
         let path = directory.path();
         drop(open(&directory).0.stage().expect("stage"));
-        crate::log::initial::create_initial_log(path.join("log"), MemberId::new(7))
+        crate::log::initial::create_initial_log(path.join("log"), Some(MemberId::new(7)))
             .expect("a purged log");
         for current in [Some("1"), Some("2"), Some("3"), None] {
             match current {

@@ -342,7 +342,7 @@ impl Repairer {
         if let Some(identity) = identity {
             old.ids = Some(Ids {
                 cluster: identity.cluster_id,
-                member: MemberId::new(identity.member_id),
+                member: identity.member_id,
             });
         }
         old.histories.push(history);

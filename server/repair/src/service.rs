@@ -144,7 +144,7 @@ impl Service {
         });
         Identity {
             cluster_id: offer.cluster_id,
-            member_id: self.new_id.get(),
+            member_id: self.new_id,
             members: members.collect(),
             joins: true,
         }

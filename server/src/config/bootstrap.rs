@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use metastore_data_dir::Identity;
+use metastore_member_id::MemberId;
 use metastore_state_machine::membership::identity::{InitialMember, cluster_id, member_id};
 use metastore_transport::go_errors;
 use metastore_transport::url::{self, Url, reject_passwords};
@@ -76,7 +77,7 @@ impl Config {
 
         Ok(Identity {
             cluster_id: cluster_id(&ids),
-            member_id: local.id,
+            member_id: MemberId::new(local.id),
             members: match self.cluster.discovery {
                 Some(Discovery::Dns(_)) => without_names(&members),
                 _ => members,

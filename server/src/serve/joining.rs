@@ -8,6 +8,7 @@
 use std::time::{Duration, Instant};
 
 use metastore_data_dir::Identity;
+use metastore_member_id::MemberId;
 use metastore_node::{Connect, ExistingCluster, InitialMember, Version, fetch_existing_cluster};
 use metastore_transport::url::Url;
 
@@ -132,7 +133,7 @@ fn match_members(
     let local = local.ok_or_else(|| JoinError::MemberCountMismatch(format_cluster(existing)))?;
     Ok(Identity {
         cluster_id: existing.id,
-        member_id: local.id,
+        member_id: MemberId::new(local.id),
         members,
         joins: true,
     })
@@ -210,7 +211,7 @@ mod tests {
             configured_members(&[("a", "http://127.0.0.1:1"), ("b", "http://127.0.0.1:2")]);
         let existing = existing_cluster(&[(5, "http://127.0.0.1:2"), (9, "http://127.0.0.1:1")]);
         let identity = match_members("b", &configured_members, &existing).expect("an identity");
-        assert_eq!((identity.cluster_id, identity.member_id), (7, 5));
+        assert_eq!((identity.cluster_id, identity.member_id.get()), (7, 5));
         assert!(identity.joins);
         assert_eq!(identity.members.len(), 2);
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_data_dir::DataDirectory;
-use metastore_member_id::MemberId;
 use metastore_node::{Access, Limits, Options, PeerStream, Versions};
 use metastore_transport::dial::{Dialer, Timeouts};
 use metastore_transport::tls::PeerClientTls;
@@ -35,7 +34,7 @@ pub(super) async fn node_options(
 
     Ok(Options {
         access: Access::ReadWrite,
-        member_id: MemberId::new(identity.member_id),
+        member_id: identity.member_id,
         cluster_id: identity.cluster_id,
         name: config.name.clone(),
         client_urls: url::to_strings(&config.advertise.client),

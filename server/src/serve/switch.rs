@@ -152,7 +152,7 @@ pub(super) async fn check_founder(
         |port| peer_port::serve(port, tls.cloned(), unavailable.clone(), files.peers.clone());
     let found = tokio::select! {
         biased;
-        found = find_former_cluster(dialer, identity.cluster_id, identity.member_id, &founders) => found,
+        found = find_former_cluster(dialer, identity.cluster_id, identity.member_id.get(), &founders) => found,
         _ = join_all(ports.iter().map(serve)), if !ports.is_empty() => anyhow::bail!("the ports have closed"),
     };
 

@@ -275,14 +275,14 @@ fn data_state(error: &anyhow::Error) -> Option<DataState> {
 /// Lets the stored identity override the flags, or stores theirs.
 fn use_stored_identity(options: &mut Options, directory: &Path) -> Result<()> {
     if let Some(stored) = Identity::load(directory)? {
-        options.member_id = MemberId::new(stored.member_id);
+        options.member_id = stored.member_id;
         options.initial_members = stored.members;
         options.joins = stored.joins;
         return Ok(());
     }
     let identity = Identity {
         cluster_id: options.cluster_id,
-        member_id: options.member_id.get(),
+        member_id: options.member_id,
         members: options.initial_members.clone(),
         joins: options.joins,
     };

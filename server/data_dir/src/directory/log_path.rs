@@ -221,7 +221,7 @@ mod tests {
         drop(LogStore::open(wal::Options::new(log.clone())).expect("started"));
         assert!(log.join(SEGMENT).exists());
         drop(DataDirectory::open(&default_log).expect("a data directory"));
-        initial_log::create_initial_log(log, MemberId::new(7)).expect("written");
+        initial_log::create_initial_log(log, Some(MemberId::new(7))).expect("written");
         let error = open_error(&default_log);
         assert!(matches!(error, Error::LogMoved { .. }), "{error}");
     }
@@ -230,12 +230,12 @@ mod tests {
     fn log_of_a_replaced_member_is_rejected() {
         let (_root, _, data, log) = log_locations();
         let directory = DataDirectory::open(&data).expect("a data directory");
-        initial_log::create_initial_log(log.clone(), MemberId::new(7)).expect("a log");
+        initial_log::create_initial_log(log.clone(), Some(MemberId::new(7))).expect("a log");
         directory.record_log_path().expect("recorded");
         drop(directory);
         drop(DataDirectory::open(&data).expect("the same log"));
         fs::remove_dir_all(&log).expect("removed");
-        initial_log::create_initial_log(log, MemberId::new(7)).expect("another log");
+        initial_log::create_initial_log(log, Some(MemberId::new(7))).expect("another log");
         let error = open_error(&data);
         assert!(matches!(error, Error::OtherLog(_)), "{error}");
     }

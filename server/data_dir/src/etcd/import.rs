@@ -91,7 +91,7 @@ impl EtcdState {
 
         let identity = Identity {
             cluster_id: log.cluster_id,
-            member_id: log.member_id,
+            member_id: MemberId::new(log.member_id),
             members: Vec::new(),
             joins: false,
         };
@@ -241,12 +241,12 @@ fn wait_record(
 pub(super) fn record_of_database(
     cluster: &EtcdCluster,
     cluster_id: u64,
-    member_id: u64,
+    member_id: MemberId,
 ) -> WaitRecord {
     let voters = cluster.members.iter().filter(|member| !member.is_learner);
     WaitRecord {
         cluster_id,
-        member_id,
+        member_id: member_id.get(),
         applied_index: cluster.consistent_index,
         voters: voters.map(|member| member.id).collect(),
         members: cluster.members.iter().map(Into::into).collect(),
@@ -305,13 +305,13 @@ fn convert_log(
 
     // A crash can have lost the hard state (term, vote and commit index) that was written after the
     // last entry, so that the recorded vote is from an earlier term. This member has then accepted
-    // a leader in the entry's term, and must not vote for another one. A vote for the ID 0, which
-    // no member has, prevents that.
+    // a leader in the entry's term, and must not vote for another one. A vote for no member
+    // prevents that.
     let last_term = entries.last().map_or(applied.term, |entry| entry.term);
     let vote_for = if hard_state.term >= last_term {
-        hard_state.vote
+        MemberId::from_optional(hard_state.vote)
     } else {
-        0
+        None
     };
 
     let convert = |entry: &RaftEntry| -> anyhow::Result<_> {
@@ -322,7 +322,7 @@ fn convert_log(
     Ok(ContinuedLog {
         applied: log_position(applied.term, applied.index),
         term: hard_state.term.max(last_term),
-        vote_for: MemberId::new(vote_for),
+        vote_for,
         committed,
         entries: entries?,
     })

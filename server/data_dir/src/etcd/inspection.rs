@@ -8,6 +8,7 @@ use std::{fs, iter};
 use anyhow::Context;
 use metastore_etcd_wal::RaftLog;
 use metastore_files::Space;
+use metastore_member_id::MemberId;
 use metastore_switch::WaitRecord;
 
 use super::EtcdFiles;
@@ -67,7 +68,7 @@ impl EtcdInspection {
 
         let (cluster_id, member_id) = RaftLog::read_ids(&files.wal)?;
         Ok(Self {
-            record: record_of_database(&cluster, cluster_id, member_id),
+            record: record_of_database(&cluster, cluster_id, MemberId::new(member_id)),
             cluster_version: cluster.cluster_version,
             is_restored: facts.etcd == EtcdData::Restored,
             database_bytes: database.bytes(),

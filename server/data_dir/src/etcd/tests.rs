@@ -9,6 +9,7 @@ use std::fs;
 use metastore_engine::{Batch, Kind, Options};
 use metastore_etcd_wal::testing::TestLog;
 use metastore_etcd_wal::{HardState, Position};
+use metastore_member_id::MemberId;
 use metastore_proto::etcdserverpb::Member;
 use metastore_state_machine::LogPosition;
 use metastore_state_machine::exported_state::{InitialCluster, put_initial_cluster};
@@ -142,7 +143,10 @@ fn stopped_etcd_is_imported_once() {
     assert!(directory.is_imported());
     let identity = Identity::load(&directory.location().directory).expect("read");
     let identity = identity.expect("an identity");
-    assert_eq!((identity.cluster_id, identity.member_id), (CLUSTER, MEMBER));
+    assert_eq!(
+        (identity.cluster_id, identity.member_id),
+        (CLUSTER, MemberId::new(MEMBER))
+    );
     DataDirectory::open(directory.location()).expect("a data directory");
 }
 

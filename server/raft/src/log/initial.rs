@@ -82,7 +82,10 @@ fn encode_membership_at(
 ///
 /// # Errors
 /// As for [`Wal::open`].
-pub fn create_initial_log(directory: PathBuf, vote_for: MemberId) -> Result<(), wal::Error> {
+pub fn create_initial_log(
+    directory: PathBuf,
+    vote_for: Option<MemberId>,
+) -> Result<(), wal::Error> {
     let log = ContinuedLog {
         applied: INITIAL_LOG_POSITION,
         term: INITIAL_LOG_POSITION.term,
@@ -100,9 +103,8 @@ pub struct ContinuedLog {
     pub applied: LogPosition,
     /// The newest term that the member knows.
     pub term: u64,
-    /// The member that has got this member's vote in `term`. An id that no member has prevents a
-    /// vote in that term.
-    pub vote_for: MemberId,
+    /// The member that has got this member's vote in `term`. `None` prevents any vote in that term.
+    pub vote_for: Option<MemberId>,
     /// The last entry that is known to be committed, if it is after `applied`.
     pub committed: Option<LogPosition>,
     /// The entries after `applied`, without gaps, each with its command if it has one.
@@ -131,7 +133,7 @@ pub fn create_log(directory: PathBuf, log: ContinuedLog) -> Result<(), wal::Erro
 
     let vote = Vote {
         term: log.term,
-        member: MemberId::from_optional(log.vote_for.get()),
+        member: log.vote_for,
         granted: false,
     };
     // The log is written in order, so everything is durable when the vote is.
@@ -169,7 +171,7 @@ mod tests {
     #[test]
     fn the_log_starts_after_the_state() {
         let directory = tempfile::tempdir().expect("a directory");
-        create_initial_log(directory.path().to_owned(), MemberId::new(7)).expect("started");
+        create_initial_log(directory.path().to_owned(), Some(MemberId::new(7))).expect("started");
         let log: Wal<LogEntry> =
             Wal::open(wal::Options::new(directory.path().to_owned())).expect("opened again");
         let log_summary = log.log_summary();
@@ -190,7 +192,7 @@ mod tests {
         let log = ContinuedLog {
             applied: at(2, 7),
             term: 6,
-            vote_for: MemberId::new(5),
+            vote_for: Some(MemberId::new(5)),
             committed: Some(at(3, 9)),
             entries: entries.collect(),
         };

@@ -46,7 +46,7 @@ fn continued_state(name: &str) -> anyhow::Result<String> {
     )?;
     let (store, writer) = Store::open(engine, metastore_mvcc::Options::default())?;
     let options = metastore_state_machine::Options {
-        member_id: identity.member_id,
+        member_id: identity.member_id.get(),
         cluster_id: identity.cluster_id,
     };
     let mut machine = StateMachine::open(store, writer, options)?;
