@@ -23,6 +23,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use crate::failure::{FailedSide, Failure};
 use crate::files::{ArchiveDirectory, ArchiveEnd, FileWriter};
 use crate::observation::Moment;
+use crate::pieces::FIRST_REVISION;
 use crate::recorder::{FileKind, Probe, Recorder};
 use crate::source::{ChangeSource, ChangeWatch};
 use crate::timestamp::unix_millis;
@@ -51,8 +52,6 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a stopping archiver waits for changes that the cluster is known to have. The watch
 /// needs seconds for a deletion of many keys.
 const MAX_STOP_DURATION: Duration = Duration::from_secs(20);
-/// The revision of an empty store, which has no change.
-const FIRST_REVISION: i64 = 1;
 /// Interval between two hashes, for which a member has to read all its keys.
 const HASH_INTERVAL: Duration = Duration::from_secs(3600);
 

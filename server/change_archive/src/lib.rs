@@ -4,7 +4,8 @@
 //! source ──► archiver ──► recorder ──► files ──► coverage ──► selection ──► replay
 //! ```
 //!
-//! The first four modules write an archive, and the last three restore it.
+//! The first four modules write an archive, and the last three restore it. Without an archive,
+//! `rewind` takes a restored snapshot back to an earlier revision.
 //!
 //! Guarantees that the restored state is the one that the cluster had at the target, or that the
 //! restore fails. `pieces` detects corruption, `lineage` detects missing files and forks, and
@@ -29,6 +30,7 @@ mod pieces;
 mod recorder;
 mod replay;
 mod restore;
+mod rewind;
 mod selection;
 mod source;
 mod timeline;
@@ -42,8 +44,10 @@ pub use failure::{FailedSide, Failure};
 pub use files::{ArchiveDirectory, ArchiveReader, disk_bytes};
 pub use hash::hash_archived;
 pub use observation::PRECISION_MS;
+pub use pieces::FIRST_REVISION;
 pub use replay::{AllRevisions, Replayed};
 pub use restore::{RestoreStage, Restored, restore, restore_all_revisions};
+pub use rewind::{oldest_revision, rewind};
 pub use selection::{History, Part, RecoveryTarget, Selection, Target, Window, select};
 pub use source::{ChangeSource, ChangeWatch};
 pub use timeline::{ReachedTime, Span};

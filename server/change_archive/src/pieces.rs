@@ -17,6 +17,9 @@ use metastore_transport::remote::MAX_MESSAGE_BYTES;
 use prost::Message;
 use prost::encoding::{WireType, decode_key};
 
+/// The revision of an empty store, which has no change.
+pub const FIRST_REVISION: i64 = 1;
+
 /// The maximum size of a piece, which has one watch response, the change before it, and its leases.
 const MAX_PIECE_BYTES: usize = 3 * MAX_MESSAGE_BYTES;
 const MAX_VARINT_BYTES: usize = 10;

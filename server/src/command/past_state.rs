@@ -2,8 +2,6 @@
 //! copy. `history`, `undelete` and `snapshot serve` share them. These commands only read the past
 //! state, and create no data directory for a cluster.
 
-mod rewind;
-
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -11,7 +9,7 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use metastore_backup::Hold;
 use metastore_backup::catalog::is_backup_directory;
-use metastore_change_archive::{ArchiveReader, RecoveryTarget, Restored};
+use metastore_change_archive::{ArchiveReader, RecoveryTarget, Restored, rewind};
 use metastore_engine::{Engine, Kind};
 use metastore_files::shell_word;
 use metastore_snapshot::{Integrity, SnapshotFile};
@@ -20,7 +18,6 @@ use super::backups;
 use super::private_copy::{CopyArgs, PrivateCopy};
 use super::progress::ProgressPrinter;
 use super::recovery::{Recovery, TargetArgs, describe_reached};
-pub(super) use rewind::{FIRST_REVISION, oldest_revision};
 
 /// The engine of a private copy. It is RocksDB if the binary has it, because the memory of the
 /// command must not grow with the data.
@@ -124,7 +121,7 @@ pub(super) fn reach_target(
     let newest = restored.revision;
     match (recovery.target.point, restored.replayed) {
         (RecoveryTarget::Revision(revision), None) if revision != newest => {
-            let rewound = rewind::rewind(engine, newest, revision);
+            let rewound = rewind(engine, newest, revision);
             rewound.with_context(|| recovery.snapshot.display().to_string())?;
             progress.print(&format!(
                 "reached revision {revision} of the snapshot, which ends at revision {newest}"

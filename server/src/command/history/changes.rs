@@ -8,13 +8,15 @@ use std::ops::{ControlFlow, RangeInclusive};
 
 use anyhow::{Context, ensure};
 use metastore_backup::catalog::{Backup, Catalog, SelectionStart, Since};
-use metastore_change_archive::{ChangeTimes, ReachedTime, RestoreStage, restore_all_revisions};
+use metastore_change_archive::{
+    ChangeTimes, ReachedTime, RestoreStage, oldest_revision, restore_all_revisions,
+};
 use metastore_data_dir::state_of;
 use metastore_mvcc::{KeyValue, Snapshot};
 use metastore_past::{Change, Deletions, MAX_BURST_MS, Roots, Versions, When};
 use metastore_snapshot::Integrity;
 
-use crate::command::past_state::{ENGINE, PastArgs, oldest_revision, open_files, reach_target};
+use crate::command::past_state::{ENGINE, PastArgs, open_files, reach_target};
 use crate::command::private_copy::PrivateCopy;
 use crate::command::progress::ProgressPrinter;
 use crate::command::recovery::Recovery;

@@ -1,11 +1,10 @@
 //! Describes the period that `metastore history` has searched. The command prints this last, so
 //! that the user does not conclude from an empty list that nothing has happened at other times.
 
-use metastore_change_archive::{ReachedTime, format_time};
+use metastore_change_archive::{FIRST_REVISION, ReachedTime, format_time};
 use serde::Serialize;
 
 use super::changes::{Beginning, Range};
-use crate::command::past_state::FIRST_REVISION;
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

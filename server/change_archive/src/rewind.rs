@@ -17,20 +17,23 @@ use metastore_mvcc::{KeyValue, Revision, Snapshot};
 use metastore_state_machine::Lease;
 use metastore_state_machine::exported_state::{for_each_lease, put_lease};
 
-/// The revision of an empty store.
-pub(in crate::command) const FIRST_REVISION: i64 = 1;
+use crate::pieces::FIRST_REVISION;
+
 /// The TTL in seconds for a lease that had ended before the snapshot, whose real TTL is unknown.
 const ENDED_LEASE_TTL: i64 = 60;
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Returns the oldest revision that a compaction has left readable.
-pub(in crate::command) fn oldest_revision(state: &Snapshot) -> anyhow::Result<i64> {
+pub fn oldest_revision(state: &Snapshot) -> anyhow::Result<i64> {
     // `scheduled` is the revision of the last requested compaction. No older one can be read.
     Ok(state.compactions()?.scheduled.max(FIRST_REVISION))
 }
 
 /// Removes all changes after `revision` from the engine. `newest` is the engine's last revision.
-pub(super) fn rewind(engine: &Arc<dyn Engine>, newest: i64, revision: i64) -> anyhow::Result<()> {
+///
+/// # Errors
+/// The snapshot has not kept `revision`, or the engine has failed.
+pub fn rewind(engine: &Arc<dyn Engine>, newest: i64, revision: i64) -> anyhow::Result<()> {
     check_kept(oldest_revision(&state_of(engine)?)?..=newest, revision)?;
 
     let from = Revision::start_of(revision.saturating_add(1)).to_key();
