@@ -8,6 +8,7 @@
 mod connect;
 mod explain;
 mod greeting;
+mod member_list;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,7 @@ use crate::tls::{PeerClientTls, TlsOptions};
 use connect::Connector;
 pub use connect::{Cause, ConnectError, has_scheme};
 pub use explain::{connect_error, explain, is_auth_error};
+pub use member_list::Listed;
 
 /// The limit for a received message. It is more than an etcd server sends in one message.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;

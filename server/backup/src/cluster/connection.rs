@@ -8,12 +8,12 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use anyhow::{anyhow, ensure};
+use anyhow::{anyhow, bail, ensure};
 use futures::FutureExt;
 use metastore_migration::SourceCluster;
 use metastore_proto::etcdserverpb::cluster_client::ClusterClient as MembersClient;
 use metastore_proto::etcdserverpb::{MemberListRequest, WatchResponse};
-use metastore_transport::remote::{ClusterAccess, ClusterClient, connect_error};
+use metastore_transport::remote::{ClusterAccess, ClusterClient, Listed, connect_error};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::OnceCell;
@@ -165,8 +165,8 @@ impl Opened {
     }
 }
 
-/// Fails if the endpoint is a gRPC proxy, which lists itself as a member without an id. A proxy
-/// with `--namespace` shows other keys and changes than the snapshots that it passes on.
+/// Fails if the endpoint is a gRPC proxy. A proxy with `--namespace` shows other keys and changes
+/// than the snapshots that it passes on.
 pub async fn reject_proxy(client: &ClusterClient) -> anyhow::Result<()> {
     let token = client.authenticate().await?;
     let request = client.unary_request(&token, MemberListRequest::default());
@@ -174,12 +174,14 @@ pub async fn reject_proxy(client: &ClusterClient) -> anyhow::Result<()> {
         .member_list(request)
         .await?;
 
-    let members = &response.get_ref().members;
-    ensure!(
-        members.iter().all(|member| member.id != 0),
-        "this is a gRPC proxy, which can hide and rename keys: name the members themselves"
-    );
-    Ok(())
+    match Listed::of(&response.get_ref().members) {
+        Listed::Members | Listed::Nothing => Ok(()),
+        Listed::Proxies | Listed::MembersAndProxies => {
+            bail!(
+                "this is a gRPC proxy, which can hide and rename keys: name the members themselves"
+            )
+        }
+    }
 }
 
 /// Returns whether a request has failed because its revision is compacted, or is in the future.

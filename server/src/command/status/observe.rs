@@ -13,7 +13,7 @@ use metastore_proto::etcdserverpb::cluster_client::ClusterClient as MembersClien
 use metastore_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use metastore_proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use metastore_transport::remote::{
-    ClusterAccess, ClusterClient, Token, connect_error, explain, is_auth_error,
+    ClusterAccess, ClusterClient, Listed, Token, connect_error, explain, is_auth_error,
 };
 use metastore_transport::url::{Url, reject_passwords};
 use parking_lot::Mutex;
@@ -81,12 +81,6 @@ pub(super) async fn observe(access: &ClusterAccess) -> anyhow::Result<Observatio
         own_certificates: certificates::of_files(&access.tls, &servers),
         now: SystemTime::UNIX_EPOCH.elapsed()?.as_secs().try_into()?,
     })
-}
-
-/// Returns whether a list of members comes from a gRPC proxy. A proxy lists itself and other
-/// proxies instead of the members, and gives them no IDs.
-fn is_list_of_proxy(members: &[Member]) -> bool {
-    members.iter().all(|member| member.id == 0)
 }
 
 /// Returns the client URLs of the members that have not responded yet, except for URLs that were
@@ -162,7 +156,8 @@ impl Session {
         }
 
         let ((members, read), metrics) = tokio::join!(self.list_and_read(&status), self.metrics());
-        if members.as_deref().is_ok_and(is_list_of_proxy) {
+        let listed = members.as_deref().map(Listed::of);
+        if matches!(listed, Ok(Listed::Proxies | Listed::Nothing)) {
             let error = format!(
                 "{url} is a gRPC proxy, which hides the members; name a member in --endpoints"
             );
