@@ -165,10 +165,10 @@ impl Cluster {
 
         let mut state = self.state.lock();
         match result {
-            Ok(((is_auth_enabled, revision), status)) => {
+            Ok((users, status)) => {
                 state.users = Some(Users {
-                    is_auth_enabled,
-                    revision,
+                    is_auth_enabled: users.is_enabled,
+                    revision: users.revision,
                 });
                 state.report = Some(Report {
                     received: Instant::now(),

@@ -119,7 +119,10 @@ impl Name {
         };
 
         // Accept only the exact form that `Display` writes, with its leading zeros.
-        (name.to_string() == text).then_some(name)
+        if name.to_string() != text {
+            return None;
+        }
+        Some(name)
     }
 }
 

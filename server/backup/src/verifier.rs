@@ -15,7 +15,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Instant;
 
 use anyhow::{Context, ensure};
-use metastore_change_archive::{ArchiveReader, Replayed, Target, restore};
+use metastore_change_archive::{ArchiveReader, ArchivedChanges, Replayed, Target, restore};
 use metastore_engine::Kind;
 use metastore_files::Space;
 use metastore_snapshot::{Integrity, SnapshotFile};
@@ -92,7 +92,8 @@ fn verify(backup: &Backup, engine: Kind, limits: &Limits) -> anyhow::Result<Repl
 
     let restore_copy = || {
         let engine = metastore_engine::open(engine, &scratch, Default::default())?;
-        let changes = Some((archive, Target::default()));
+        let target = Target::default();
+        let changes = Some(ArchivedChanges { archive, target });
         restore(&engine, &snapshot, changes, None, &mut |_| {
             ControlFlow::Continue(())
         })

@@ -46,7 +46,7 @@ pub use hash::hash_archived;
 pub use observation::PRECISION_MS;
 pub use pieces::FIRST_REVISION;
 pub use replay::{AllRevisions, Replayed};
-pub use restore::{RestoreStage, Restored, restore, restore_all_revisions};
+pub use restore::{ArchivedChanges, RestoreStage, Restored, restore, restore_all_revisions};
 pub use rewind::{oldest_revision, rewind};
 pub use selection::{History, Part, RecoveryTarget, Selection, Target, Window, select};
 pub use source::{ChangeSource, ChangeWatch};

@@ -359,7 +359,15 @@ impl<'e> ChangeReplay<'e> {
     }
 
     fn apply_changes(&mut self, mut response: WatchResponse) -> anyhow::Result<()> {
-        self.is_reached = self.filter_changes(&mut response)?;
+        let is_after_target = |event| revision(event) > self.end;
+        let is_reached = response.events.iter().any(is_after_target);
+        // The last transaction before the target is complete if another one follows.
+        if is_reached {
+            response.fragment = false;
+        }
+        self.filter_changes(&mut response)?;
+        self.is_reached = is_reached;
+
         for kv in response.events.iter().filter_map(|event| event.kv.as_ref()) {
             self.ensure_lease(kv.lease);
         }
@@ -417,18 +425,13 @@ impl<'e> ChangeReplay<'e> {
     }
 
     /// Removes the changes that are already applied or lie after the target, and checks that the
-    /// others are consecutive. Returns whether any change lay after the target.
-    fn filter_changes(&mut self, response: &mut WatchResponse) -> anyhow::Result<bool> {
+    /// others are consecutive.
+    fn filter_changes(&mut self, response: &mut WatchResponse) -> anyhow::Result<()> {
         let complete = self.changes.complete_through();
         let end = self.end;
-        let is_reached = response.events.iter().any(|event| revision(event) > end);
         response
             .events
             .retain(|event| (complete + 1..=end).contains(&revision(event)));
-        // The last transaction before the target is complete if another one follows.
-        if is_reached {
-            response.fragment = false;
-        }
 
         for event in &response.events {
             let last = self.last;
@@ -436,7 +439,7 @@ impl<'e> ChangeReplay<'e> {
             ensure!(next == last || next == last + 1, missing_error(last, next));
             self.last = next;
         }
-        Ok(is_reached)
+        Ok(())
     }
 
     /// Checks that the target was reached, deletes the alarm `NOSPACE`, compares the result with an

@@ -14,6 +14,13 @@ use crate::files::ArchiveReader;
 use crate::replay::{AllRevisions, Replayed, compact_replayed, replay, replay_with_revisions};
 use crate::selection::Target;
 
+/// The changes that a restore applies after its snapshot.
+pub struct ArchivedChanges {
+    pub archive: ArchiveReader,
+    /// The state at which the restore stops.
+    pub target: Target,
+}
+
 /// What a restore is currently doing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RestoreStage {
@@ -42,7 +49,7 @@ pub struct Restored {
 pub fn restore(
     engine: &Arc<dyn Engine>,
     source: &SnapshotFile,
-    changes: Option<(ArchiveReader, Target)>,
+    changes: Option<ArchivedChanges>,
     bump: Option<RevisionBump>,
     observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
 ) -> anyhow::Result<Restored> {
@@ -53,7 +60,7 @@ pub fn restore(
     })?;
     let snapshot = imported.revision;
 
-    let Some((archive, target)) = changes else {
+    let Some(ArchivedChanges { archive, target }) = changes else {
         return Ok(Restored {
             records: imported.records,
             revision: snapshot,
@@ -88,11 +95,11 @@ pub fn restore(
 pub fn restore_all_revisions(
     engine: &Arc<dyn Engine>,
     source: &SnapshotFile,
-    changes: Option<(ArchiveReader, Target)>,
+    changes: Option<ArchivedChanges>,
     observe: &mut dyn FnMut(RestoreStage) -> ControlFlow<()>,
 ) -> anyhow::Result<(Restored, AllRevisions)> {
     let imported = restore(engine, source, None, None, observe)?;
-    let Some((archive, target)) = changes else {
+    let Some(ArchivedChanges { archive, target }) = changes else {
         let state = state_of(engine)?;
         let times = ChangeTimes::default();
         return Ok((imported, AllRevisions { state, times }));

@@ -189,21 +189,33 @@ pub fn inspect(location: &Location) -> (Option<Identity>, KnownHistory) {
     (Identity::load(directory).ok().flatten(), history)
 }
 
+/// Whether a cluster requires its clients to authenticate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Auth {
+    Enabled,
+    Disabled,
+}
+
 /// Records whether authentication is enabled, so that [`inspect`] knows it even if the state cannot
 /// be read.
-pub fn record_auth(location: &Location, is_enabled: bool) -> anyhow::Result<()> {
+pub fn record_auth(location: &Location, auth: Auth) -> anyhow::Result<()> {
     let layout = Layout::of(&location.directory);
     let directory = layout.find()?.unwrap_or(&location.directory);
     let file = directory.join("member").join(AUTH_FILE);
+    let recorded = if file.exists() {
+        Auth::Enabled
+    } else {
+        Auth::Disabled
+    };
+
     // Nothing is written without an identity, because a directory that was emptied must stay empty.
-    if file.exists() == is_enabled || !Identity::exists(directory) {
+    if recorded == auth || !Identity::exists(directory) {
         return Ok(());
     }
 
-    if is_enabled {
-        fs::write(&file, "")?;
-    } else {
-        fs::remove_file(&file)?;
+    match auth {
+        Auth::Enabled => fs::write(&file, "")?,
+        Auth::Disabled => fs::remove_file(&file)?,
     }
     Ok(sync_parent(&file)?)
 }

@@ -27,7 +27,7 @@ use tonic::{Code, Status};
 
 pub use changes::{WatchedChanges, record_of};
 use metastore_data_dir::check_free_space;
-pub use source::SourceCluster;
+pub use source::{AuthStatus, SourceCluster};
 
 /// Interval between two checks of whether to stop, while no change arrives.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -139,7 +139,11 @@ pub fn migrate(
     let auth_status = call_any_member(source, observe, |source, _| {
         runtime.block_on(source.auth_status())
     })?;
-    if auth_status != Some((users.enabled, users.revision)) {
+    let in_snapshot = AuthStatus {
+        is_enabled: users.enabled,
+        revision: users.revision,
+    };
+    if auth_status != Some(in_snapshot) {
         users = call_any_member(source, observe, |source, observe| {
             Ok(read_auth(&fetch(runtime, source, &file, 1, observe)?)?)
         })?;

@@ -30,6 +30,14 @@ const MAX_CONCURRENT_LEASE_REQUESTS: usize = 64;
 /// The smallest key. As the end of a range, it means in etcd's encoding that the range has no end.
 const ALL_KEYS: &[u8] = b"\0";
 
+/// What the source reports about its users and roles.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AuthStatus {
+    pub is_enabled: bool,
+    /// It grows with every change of users and roles, but not when authentication is enabled.
+    pub revision: u64,
+}
+
 /// A client of one member of the source, which can switch to the next one.
 pub struct SourceCluster {
     remote: ClusterClient,
@@ -152,10 +160,9 @@ impl SourceCluster {
         Ok(with_revision(hash))
     }
 
-    /// Returns whether authentication is enabled, and the auth revision. The auth revision grows
-    /// with every change of users and roles, but not when authentication is enabled. Returns none
-    /// for etcd 3.4, which does not have this request.
-    pub async fn auth_status(&self) -> anyhow::Result<Option<(bool, u64)>> {
+    /// Returns whether authentication is enabled, and the auth revision. Returns none for etcd
+    /// 3.4, which does not have this request.
+    pub async fn auth_status(&self) -> anyhow::Result<Option<AuthStatus>> {
         self.with_token(|token| async move {
             let response = AuthClient::new(self.remote.channel())
                 .auth_status(self.remote.unary_request(&token, AuthStatusRequest {}))
@@ -164,7 +171,10 @@ impl SourceCluster {
                 Err(status) if status.code() == Code::Unimplemented => return Ok(None),
                 response => response?.into_inner(),
             };
-            Ok(Some((status.enabled, status.auth_revision)))
+            Ok(Some(AuthStatus {
+                is_enabled: status.enabled,
+                revision: status.auth_revision,
+            }))
         })
         .await
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use clap::Args;
 use metastore_backup::Hold;
 use metastore_change_archive::{
-    ArchiveReader, ReachedTime, RecoveryTarget, Replayed, RestoreStage, Restored, Target,
-    format_time, restore, unix_millis,
+    ArchiveReader, ArchivedChanges, ReachedTime, RecoveryTarget, Replayed, RestoreStage, Restored,
+    Target, format_time, restore, unix_millis,
 };
 use metastore_engine::Engine;
 use metastore_snapshot::{Integrity, RevisionBump, SnapshotFile};
@@ -94,7 +94,10 @@ impl Recovery {
         archive: Option<ArchiveReader>,
         progress: &ProgressPrinter,
     ) -> anyhow::Result<Restored> {
-        let changes = archive.map(|archive| (archive, self.target));
+        let changes = archive.map(|archive| ArchivedChanges {
+            archive,
+            target: self.target,
+        });
         let mut observe = |stage| progress.report(|| describe_stage(stage, snapshot.bytes()));
         let restored = restore(engine, snapshot, changes, self.bump, &mut observe);
         restored.map_err(|error| self.name_file(error))

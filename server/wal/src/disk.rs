@@ -292,7 +292,10 @@ impl Directory {
 /// belong to other files.
 fn parse_id(name: &str) -> Option<u64> {
     let id = u64::from_str_radix(name, 16).ok()?;
-    (format!("{id:016x}") == name).then_some(id)
+    if format!("{id:016x}") != name {
+        return None;
+    }
+    Some(id)
 }
 
 /// An open segment.

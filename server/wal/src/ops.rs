@@ -170,7 +170,9 @@ pub(super) fn decode_op<'a>(input: &mut ByteReader<'a>) -> Result<Op<'a>, &'stat
     let op = match number {
         kind::ENTRY => return decode_entry(content),
         kind::VOTE => decode_vote(&mut content).map(Op::Vote),
-        kind::TRUNCATE => decode_option(&mut content, decode_position).map(Op::TruncateAfter),
+        kind::TRUNCATE => decode_option(&mut content, decode_position)
+            .ok()
+            .map(Op::TruncateAfter),
         kind::PURGE => decode_position(&mut content).map(Op::Purge),
         kind::COMMITTED => decode_position(&mut content).map(Op::Committed),
         kind::STATE => decode_state(&mut content).map(Op::State),
@@ -239,24 +241,29 @@ fn decode_vote(input: &mut ByteReader<'_>) -> Option<Vote> {
     })
 }
 
-/// Decodes what [`put_option`] has written. As for all decoders here, the outer none means that the
-/// input is invalid.
+/// The input ends too early, or has an invalid value.
+struct InvalidInput;
+
+/// Decodes what [`put_option`] has written.
 fn decode_option<T>(
     input: &mut ByteReader<'_>,
     take: impl FnOnce(&mut ByteReader<'_>) -> Option<T>,
-) -> Option<Option<T>> {
-    match input.u8()? {
-        0 => Some(None),
-        _ => take(input).map(Some),
+) -> Result<Option<T>, InvalidInput> {
+    let is_present = input.u8().ok_or(InvalidInput)? != 0;
+    if !is_present {
+        return Ok(None);
     }
+
+    let value = take(input).ok_or(InvalidInput)?;
+    Ok(Some(value))
 }
 
 fn decode_state(input: &mut ByteReader<'_>) -> Option<SegmentState> {
     let capacity = input.u64()?;
-    let vote = decode_option(input, decode_vote)?;
-    let purged = decode_option(input, decode_position)?;
-    let committed = decode_option(input, decode_position)?;
-    let last = decode_option(input, decode_position)?;
+    let vote = decode_option(input, decode_vote).ok()?;
+    let purged = decode_option(input, decode_position).ok()?;
+    let committed = decode_option(input, decode_position).ok()?;
+    let last = decode_option(input, decode_position).ok()?;
 
     let count = input.u32()? as usize;
     // The capacity is limited by the remaining input, so that a wrong count allocates little.
@@ -271,7 +278,7 @@ fn decode_state(input: &mut ByteReader<'_>) -> Option<SegmentState> {
         return None;
     }
 
-    let previous = decode_option(input, decode_summary)?;
+    let previous = decode_option(input, decode_summary).ok()?;
     Some(SegmentState {
         capacity,
         log_summary: LogSummary {

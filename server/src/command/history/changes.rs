@@ -9,7 +9,7 @@ use std::ops::{ControlFlow, RangeInclusive};
 use anyhow::{Context, ensure};
 use metastore_backup::catalog::{Backup, Catalog, SelectionStart, Since};
 use metastore_change_archive::{
-    ChangeTimes, ReachedTime, RestoreStage, oldest_revision, restore_all_revisions,
+    ArchivedChanges, ChangeTimes, ReachedTime, RestoreStage, oldest_revision, restore_all_revisions,
 };
 use metastore_data_dir::state_of;
 use metastore_mvcc::{KeyValue, Snapshot};
@@ -178,7 +178,10 @@ impl Reader<'_> {
         let directory = self.copy.path().join("state");
         let engine = metastore_engine::open(ENGINE, &directory, Default::default())?;
 
-        let changes = archive.map(|archive| (archive, recovery.target));
+        let changes = archive.map(|archive| ArchivedChanges {
+            archive,
+            target: recovery.target,
+        });
         let mut observe = |stage| progress.report(|| describe_stage(stage));
         // `all` has every record of the snapshot and the archive, including those that the cluster
         // has compacted since the snapshot. The engine itself may lack those.

@@ -147,7 +147,7 @@ impl SalvagedLog {
                 }
                 Err(error) if error.is_corruption() => {
                     self.note(error);
-                    if !skip_to_header(&mut scan)? {
+                    if skip_to_header(&mut scan)? == Reached::EndOfFile {
                         return Ok(());
                     }
                 }
@@ -255,13 +255,20 @@ impl SalvagedLog {
     }
 }
 
-/// Advances to the next sector that starts a record. Returns whether there is one.
-fn skip_to_header(scan: &mut SegmentScan) -> Result<bool, Error> {
+/// Where the search for the next record has stopped.
+#[derive(PartialEq, Eq)]
+enum Reached {
+    Record,
+    EndOfFile,
+}
+
+/// Advances to the next sector that starts a record.
+fn skip_to_header(scan: &mut SegmentScan) -> Result<Reached, Error> {
     while scan.reader.bytes_after(scan.offset) > SECTOR as u64 {
         scan.offset += SECTOR as u64;
         if let SectorKind::Record(_) = scan.reader.classify_sector(scan.offset)? {
-            return Ok(true);
+            return Ok(Reached::Record);
         }
     }
-    Ok(false)
+    Ok(Reached::EndOfFile)
 }
