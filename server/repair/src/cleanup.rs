@@ -53,7 +53,7 @@ pub(crate) async fn run(node: Node, service: Arc<Service>, start: Start) -> anyh
     if start == Start::Ordinary && superseded.is_empty() {
         return Ok(());
     }
-    if !wait_verified(&node).await {
+    if wait_verified(&node).await == Verification::NodeStopped {
         return Ok(());
     }
 
@@ -73,9 +73,16 @@ pub(crate) async fn run(node: Node, service: Arc<Service>, start: Start) -> anyh
     Ok(())
 }
 
-/// Waits until this member serves, and its data has the hash of another member. Returns false if
-/// the node stops first.
-async fn wait_verified(node: &Node) -> bool {
+/// How [`wait_verified`] has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verification {
+    /// The data has the hash of another member, so old files may be deleted.
+    Passed,
+    NodeStopped,
+}
+
+/// Waits until this member serves, and its data has the hash of another member.
+async fn wait_verified(node: &Node) -> Verification {
     let mut pause = RETRY_INTERVAL;
     while !node.is_stopped() {
         let members = node.view().members();
@@ -83,13 +90,13 @@ async fn wait_verified(node: &Node) -> bool {
         if !has_started {
             tokio::time::sleep(POLL_INTERVAL).await;
         } else if has_hash_of_peer(node).await {
-            return true;
+            return Verification::Passed;
         } else {
             tokio::time::sleep(pause).await;
             pause *= 2;
         }
     }
-    false
+    Verification::NodeStopped
 }
 
 /// Returns whether another member has the same hash of all keys at this member's newest revision.

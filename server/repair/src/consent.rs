@@ -13,6 +13,7 @@ use metastore_proto::peerpb::OfferRequest;
 use metastore_raft::KnownHistory;
 
 use crate::obstacle::Obstacle;
+use crate::peer_certificates::PeerCertificates;
 
 /// Maximum number of repairs of one data directory in a day.
 pub(crate) const MAX_REPAIRS: usize = 3;
@@ -52,7 +53,7 @@ pub(crate) struct Receiver<'a> {
     /// The time since the start of this process.
     pub(crate) uptime: Duration,
     /// Whether the sender of the offer has a verified certificate.
-    pub(crate) has_peer_certificates: bool,
+    pub(crate) peer_certificates: PeerCertificates,
     pub(crate) old: OldMember,
 }
 
@@ -111,7 +112,7 @@ impl Receiver<'_> {
     /// Returns whether the sender has a certificate, or needs none because authentication is off.
     fn can_trust_sender(&self) -> bool {
         let mut histories = self.old.histories.iter();
-        self.has_peer_certificates || !histories.any(|history| history.is_auth_enabled)
+        self.peer_certificates.are_verified() || !histories.any(|history| history.is_auth_enabled)
     }
 
     /// Returns why the member must not be repaired by the cluster of this offer, if there is a
@@ -225,7 +226,7 @@ mod tests {
             new_id: MemberId::new(9),
             recent_repairs: MAX_REPAIRS - 1,
             uptime: Duration::ZERO,
-            has_peer_certificates: false,
+            peer_certificates: PeerCertificates::Unverified,
             old: OldMember {
                 ids: Some(Ids {
                     cluster: 1,
@@ -291,7 +292,7 @@ mod tests {
 
         let verified = answer(|own, _| {
             own.old.histories[0].is_auth_enabled = true;
-            own.has_peer_certificates = true;
+            own.peer_certificates = PeerCertificates::Verified;
         });
         assert_eq!(verified, Answer::Consent);
     }

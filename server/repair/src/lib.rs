@@ -20,9 +20,11 @@ mod initial_peers;
 mod limit_period;
 mod obstacle;
 mod offers;
+mod peer_certificates;
 mod repairer;
 mod service;
 
 pub use adoption::Flags;
 pub use cause::Cause;
+pub use peer_certificates::PeerCertificates;
 pub use repairer::{Options, Outcome, Repairer};

@@ -5,6 +5,8 @@ use metastore_member_id::MemberId;
 use metastore_proto::etcdserverpb::Member;
 use metastore_raft::Survey;
 
+use crate::peer_certificates::PeerCertificates;
+
 /// Maximum number of replacements of one member by one leader in a day. The member has a lower
 /// limit of its own. This one holds even if the member's disk forgets its count, and leaves room
 /// for interrupted repairs.
@@ -46,7 +48,7 @@ pub(crate) struct Situation<'a> {
     pub(crate) restarting: Option<MemberId>,
     pub(crate) is_auth_enabled: bool,
     /// Whether this member verifies the certificates of all its peers.
-    pub(crate) has_peer_certificates: bool,
+    pub(crate) peer_certificates: PeerCertificates,
 }
 
 /// Returns whether a member has ever run, which it shows by publishing its client URLs.
@@ -76,7 +78,8 @@ impl Situation<'_> {
         // With authentication, the new member must not get the data unless its certificate is
         // verified, which needs TLS on all its URLs.
         let is_https = |url: &String| url.starts_with("https://");
-        let is_verified = self.has_peer_certificates && target.peer_urls.iter().all(is_https);
+        let is_verified =
+            self.peer_certificates.are_verified() && target.peer_urls.iter().all(is_https);
         if self.is_auth_enabled && !is_verified {
             return Err(Obstacle::NoCertificates);
         }
@@ -183,7 +186,7 @@ mod tests {
             survey: &survey,
             restarting: None,
             is_auth_enabled,
-            has_peer_certificates: true,
+            peer_certificates: PeerCertificates::Verified,
         };
         situation.check(&members[1], replacements)
     }

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use crate::id;
 use crate::limit_period::LIMIT_PERIOD;
 use crate::obstacle::{Situation, has_started};
+use crate::peer_certificates::PeerCertificates;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A replaced member that has not responded within this time no longer delays other repairs.
@@ -34,17 +35,17 @@ struct Replacement {
 struct Sender {
     node: Node,
     /// Whether this member verifies the certificates of all its peers.
-    has_peer_certificates: bool,
+    peer_certificates: PeerCertificates,
     /// The replacements of the last day. The lock is held from a survey until the replacement that
     /// follows it, so that only one member is replaced at a time.
     replacements: Mutex<Vec<Replacement>>,
 }
 
 /// Runs until the node stops. Sends nothing while all members are intact.
-pub(crate) async fn run(node: Node, has_peer_certificates: bool) {
+pub(crate) async fn run(node: Node, peer_certificates: PeerCertificates) {
     let sender = Arc::new(Sender {
         node: node.clone(),
-        has_peer_certificates,
+        peer_certificates,
         replacements: Mutex::default(),
     });
 
@@ -137,7 +138,7 @@ impl Sender {
                 .filter(|last| last.time.elapsed() < RESTART_TIMEOUT)
                 .map(|last| last.new_id),
             is_auth_enabled: node.view().is_auth_enabled(),
-            has_peer_certificates: self.has_peer_certificates,
+            peer_certificates: self.peer_certificates,
         };
         let checked = situation.check(&member, earlier);
         if let Err(obstacle) = &checked {

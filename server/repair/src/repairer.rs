@@ -24,6 +24,7 @@ use crate::cause::Cause;
 use crate::cleanup::Start;
 use crate::consent::{Ids, MAX_REPAIRS, OldMember, too_often};
 use crate::limit_period::unix_time;
+use crate::peer_certificates::PeerCertificates;
 use crate::service::{Phase, Service, describe};
 use crate::{auth_record, cleanup, id, initial_peers, offers};
 
@@ -45,7 +46,7 @@ pub struct Options {
     /// Connects to the peers in the flags.
     pub connect: Connect,
     /// Whether the member verifies the certificates of all its peers.
-    pub has_peer_certificates: bool,
+    pub peer_certificates: PeerCertificates,
 }
 
 /// How [`Repairer::run`] has ended.
@@ -80,7 +81,7 @@ impl Repairer {
                 options.location,
                 options.flags,
                 options.connect,
-                options.has_peer_certificates,
+                options.peer_certificates,
             )),
             start,
         })
@@ -91,10 +92,7 @@ impl Repairer {
     pub fn attach(&self, node: &Node) -> Router {
         *self.service.phase.lock() = Phase::Running(node.clone());
 
-        tokio::spawn(offers::run(
-            node.clone(),
-            self.service.has_peer_certificates,
-        ));
+        tokio::spawn(offers::run(node.clone(), self.service.peer_certificates));
         tokio::spawn(auth_record::run(node.clone(), self.service.clone()));
 
         let cleanup = cleanup::run(node.clone(), self.service.clone(), self.start);

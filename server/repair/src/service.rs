@@ -26,6 +26,7 @@ use crate::consent::{Answer, Ids, OldMember, Receiver};
 use crate::id;
 use crate::initial_peers::InitialPeers;
 use crate::limit_period::is_recent;
+use crate::peer_certificates::PeerCertificates;
 
 /// The same reason is logged at most once in this time.
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
@@ -57,7 +58,7 @@ pub(crate) struct Service {
     pub(crate) flags: Flags,
     pub(crate) initial_peers: InitialPeers,
     /// Whether each caller has a verified certificate.
-    pub(crate) has_peer_certificates: bool,
+    pub(crate) peer_certificates: PeerCertificates,
     started: Instant,
     /// The id with which the member returns after a repair.
     new_id: MemberId,
@@ -86,13 +87,13 @@ impl Service {
         location: Location,
         flags: Flags,
         connect: Connect,
-        has_peer_certificates: bool,
+        peer_certificates: PeerCertificates,
     ) -> Self {
         Self {
             location,
             flags,
             initial_peers: InitialPeers::new(connect),
-            has_peer_certificates,
+            peer_certificates,
             started: Instant::now(),
             new_id: id::generate(),
             phase: Mutex::new(Phase::Unknown),
@@ -174,7 +175,8 @@ impl Service {
                 let own = node.header(0);
                 let is_removed =
                     offer.cluster_id == own.cluster_id && offer.removed.contains(&own.member_id);
-                let is_trusted = self.has_peer_certificates || !node.view().is_auth_enabled();
+                let is_trusted =
+                    self.peer_certificates.are_verified() || !node.view().is_auth_enabled();
                 if is_removed && is_trusted {
                     node.replacer()
                         .report_replaced(MemberId::new(offer.sender), offer.history.clone()?);
@@ -207,7 +209,7 @@ impl Service {
             new_id: self.new_id,
             recent_repairs: self.count_recent_repairs().await?,
             uptime: self.started.elapsed(),
-            has_peer_certificates: self.has_peer_certificates,
+            peer_certificates: self.peer_certificates,
             old,
         };
         if receiver.is_expected(&offer) {

@@ -13,7 +13,7 @@ use axum::Router;
 use futures::FutureExt;
 use futures::future::join_all;
 use metastore_node::Connect;
-use metastore_repair::{Cause, Flags, Options, Outcome, Repairer};
+use metastore_repair::{Cause, Flags, Options, Outcome, PeerCertificates, Repairer};
 use metastore_state_machine::membership::identity::{cluster_id, member_id};
 use metastore_transport::listen::{self, BoundListener};
 use metastore_transport::url::{self, Url};
@@ -33,6 +33,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often systemd is told that the member is still starting.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(20);
 
+/// Returns whether every caller of the peer port must present a certificate from a trusted CA.
+fn peer_certificates(config: &Config) -> PeerCertificates {
+    let has_ca = config.peer_tls.trusted_ca_file.is_some() && !config.peer_tls.is_self_signed();
+    if has_ca && config.listen.peer.iter().all(Url::is_secure) {
+        PeerCertificates::Verified
+    } else {
+        PeerCertificates::Unverified
+    }
+}
+
 /// Runs the member, and lets it be repaired if it ends because of its files or because its cluster
 /// rejects it.
 pub(super) async fn run(
@@ -44,11 +54,7 @@ pub(super) async fn run(
         location: config.data.location.clone(),
         flags: flags(&config),
         connect: connect_on_demand(config.clone()),
-        // This is true if every caller of the peer port must present a certificate from a trusted
-        // CA.
-        has_peer_certificates: config.peer_tls.trusted_ca_file.is_some()
-            && !config.peer_tls.is_self_signed()
-            && config.listen.peer.iter().all(Url::is_secure),
+        peer_certificates: peer_certificates(&config),
     };
     let repairer = Repairer::open(options).map_err(Error::Conversion)?;
 

@@ -20,7 +20,7 @@ use metastore_node::{
     Access, Connect, ConsistencyChecks, DataState, Failure, InitialMember, Limits, MemberRules,
     Node, Options, PeerStream, StartError, Versions,
 };
-use metastore_repair::{Cause, Flags, Outcome, Repairer};
+use metastore_repair::{Cause, Flags, Outcome, PeerCertificates, Repairer};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -158,7 +158,7 @@ impl Member {
             location: location.clone(),
             flags: repair_flags(self.address, config),
             connect: connector(network, self.address),
-            has_peer_certificates: false,
+            peer_certificates: PeerCertificates::Unverified,
         })?;
         let member = async {
             let ended = self.run(network, config, location, Some(&repairer)).await;
