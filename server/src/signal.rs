@@ -111,34 +111,26 @@ fn terminate(signal: Signal, code: i32) -> ! {
 
 #[cfg(test)]
 mod tests {
-    use std::env;
     use std::io::{BufRead, BufReader};
     use std::os::unix::process::ExitStatusExt;
-    use std::process::{Child, Command, Stdio};
+    use std::process::{Child, Stdio};
     use std::time::Duration;
 
+    use metastore_child_process::{child_argument, child_command};
     use rustix::process::{Pid, Signal as Kill, kill_process};
+    use tokio::time::sleep;
 
     use super::*;
 
-    const PART: &str = "METASTORE_TEST_SIGNAL_PART";
-
-    /// The process that receives the signals: this test binary, running only [`victim`].
+    /// The child process that receives the signals.
     struct Victim {
         child: Child,
         lines: BufReader<std::process::ChildStdout>,
     }
 
     impl Victim {
-        fn start(role: &str) -> Self {
-            let mut child = Command::new(env::current_exe().expect("the test binary"))
-                .args([
-                    "--exact",
-                    "signal::tests::victim",
-                    "--nocapture",
-                    "--ignored",
-                ])
-                .env(PART, role)
+        fn start() -> Self {
+            let mut child = child_command("victim")
                 .stdout(Stdio::piped())
                 .spawn()
                 .expect("started");
@@ -171,11 +163,9 @@ mod tests {
         }
     }
 
-    #[test]
-    #[ignore = "runs as a child process of the other tests"]
+    /// The role of the child process. It passes the first signal to `stop`.
     #[allow(clippy::print_stdout)]
-    fn victim() {
-        let Ok(role) = env::var(PART) else { return };
+    fn run_as_victim(stop: impl AsyncFnOnce(Signal)) {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -185,18 +175,18 @@ mod tests {
             println!("\ncatching");
             let signal = signals.received().await;
             println!("\nstopping");
-            match role.as_str() {
-                "ends" => exit_by_signal(signal),
-                // Never completes.
-                _ => tokio::time::sleep(Duration::from_secs(600)).await,
-            }
+            stop(signal).await;
         });
     }
 
     #[test]
     fn the_process_exits_by_the_signal_after_it_has_stopped() {
+        if child_argument().is_some() {
+            return run_as_victim(async |signal| exit_by_signal(signal));
+        }
+
         for (kill, number) in [(Kill::TERM, SIGTERM), (Kill::INT, SIGINT)] {
-            let mut victim = Victim::start("ends");
+            let mut victim = Victim::start();
             victim.wait_for("catching");
             victim.kill(kill);
             victim.wait_for("stopping");
@@ -206,7 +196,11 @@ mod tests {
 
     #[test]
     fn a_second_signal_terminates_a_process_that_does_not_stop() {
-        let mut victim = Victim::start("hangs");
+        if child_argument().is_some() {
+            return run_as_victim(async |_| sleep(Duration::from_secs(600)).await);
+        }
+
+        let mut victim = Victim::start();
         victim.wait_for("catching");
         victim.kill(Kill::TERM);
         victim.wait_for("stopping");

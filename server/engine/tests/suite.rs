@@ -82,18 +82,3 @@ run_with_every_engine! {
         failed_writes_are_never_reported_as_durable,
     }
 }
-
-#[test]
-fn child_writes_until_it_is_killed() {
-    suite::crash::child();
-}
-
-#[test]
-fn child_fills_the_disk() {
-    suite::disk_errors::fill_the_disk();
-}
-
-#[test]
-fn child_exceeds_the_file_size_limit() {
-    suite::disk_errors::exceed_the_file_size_limit();
-}

@@ -1,8 +1,9 @@
 //! Each kind of exit, in a process that has logged more than its standard error takes.
 
 use std::io::{self, BufRead, BufReader, Write};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
+use metastore_child_process::{child_argument, child_command};
 use metastore_harness::eventually;
 use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 
@@ -10,7 +11,6 @@ use super::*;
 use crate::process::exit;
 use crate::signal::{Signal, exit_by_signal};
 
-const EXIT_VARIABLE: &str = "METASTORE_TEST_EXIT";
 const LAST_LINE: &str = "the last line";
 const EXITS: [fn(); 4] = [
     || {
@@ -28,12 +28,8 @@ const EXITS: [fn(); 4] = [
     || panic!("{LAST_LINE}"),
 ];
 
-#[test]
-#[ignore = "runs as a child process of the other tests"]
-fn log_and_exit() {
-    let Ok(index) = std::env::var(EXIT_VARIABLE) else {
-        return;
-    };
+/// The role of the child process. `index` selects one of [`EXITS`].
+fn log_and_exit(index: &str) {
     set_dumpable_behavior(DumpableBehavior::NotDumpable).unwrap();
     end_process_on_panic();
     start(&LogOptions::default()).unwrap();
@@ -46,9 +42,7 @@ fn log_and_exit() {
 
 /// Returns a process that is about to exit.
 fn start_child(index: usize) -> Child {
-    let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", "logging::exit_tests::log_and_exit"])
-        .env(EXIT_VARIABLE, index.to_string())
+    let mut child = child_command(index.to_string())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
@@ -60,6 +54,10 @@ fn start_child(index: usize) -> Child {
 
 #[test]
 fn a_late_reader_gets_the_last_line() {
+    if let Some(index) = child_argument() {
+        return log_and_exit(&index);
+    }
+
     for index in 0..EXITS.len() {
         let log = start_child(index).wait_with_output().unwrap().stderr;
         let log = String::from_utf8(log).unwrap();
@@ -71,6 +69,10 @@ fn a_late_reader_gets_the_last_line() {
 
 #[tokio::test]
 async fn the_process_exits_without_a_reader() {
+    if let Some(index) = child_argument() {
+        return log_and_exit(&index);
+    }
+
     let children: Vec<_> = (0..EXITS.len()).map(start_child).collect();
     for (index, mut child) in children.into_iter().enumerate() {
         let has_exited = async || Ok(child.try_wait()?.is_some());

@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use metastore_child_process::{child_argument, child_command};
 use metastore_engine::{Batch, Engine, Keyspace, Kind};
 
-use super::support::{all, as_child, child_arguments, number, open, pseudorandom_bytes, revision};
+use super::support::{all, number, open, pseudorandom_bytes, revision};
 
 /// The rows of this number of batches are retained.
 const WINDOW: u64 = 200;
@@ -72,12 +73,9 @@ fn check(engine: &dyn Engine) -> u64 {
     batches
 }
 
-/// Runs the child process. Returns immediately in any other process.
-pub(crate) fn child() {
-    let Some((directory, kind)) = child_arguments() else {
-        return;
-    };
-    let engine = open(kind, &directory);
+/// The role of the child process.
+fn write_until_killed(kind: Kind, directory: &Path) {
+    let engine = open(kind, directory);
     let start = number(engine.get(Keyspace::System, b"written").unwrap());
     let written = AtomicU64::new(start);
     std::thread::scope(|scope| {
@@ -99,14 +97,8 @@ pub(crate) fn child() {
 
 /// Runs a child process until it has flushed `flushes` times and some microseconds have passed, then kills it. Returns
 /// the last batch that it reported as durable.
-fn run_and_kill(kind: Kind, directory: &Path, flushes: usize, micros: u64) -> u64 {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    as_child(
-        &mut command,
-        "child_writes_until_it_is_killed",
-        kind,
-        directory,
-    );
+fn run_and_kill(directory: &Path, flushes: usize, micros: u64) -> u64 {
+    let mut command = child_command(directory);
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut out = BufReader::new(child.stdout.take().unwrap());
     let mut durable = 0;
@@ -135,13 +127,17 @@ fn run_and_kill(kind: Kind, directory: &Path, flushes: usize, micros: u64) -> u6
 }
 
 pub(crate) fn killed_process_leaves_a_prefix_of_its_batches(kind: Kind) {
+    if let Some(directory) = child_argument() {
+        return write_until_killed(kind, Path::new(&directory));
+    }
+
     let directory = tempfile::tempdir().unwrap();
     let mut previous = 0;
     for round in 0..12u64 {
         let random = pseudorandom_bytes(round, 2);
         let flushes = usize::from(random[0] % 8);
         let micros = u64::from(random[1]) * 100;
-        let durable = run_and_kill(kind, directory.path(), flushes, micros);
+        let durable = run_and_kill(directory.path(), flushes, micros);
         let engine = open(kind, directory.path());
         let written = check(&*engine);
         assert!(

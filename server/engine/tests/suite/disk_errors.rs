@@ -2,12 +2,14 @@
 //! size.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use metastore_child_process::{child_argument, wrapped_child_command};
 use metastore_engine::{Engine, Error, Keyspace, Kind};
 
-use super::support::{all, as_child, child_arguments, number, open, pseudorandom_bytes, revision};
+use super::support::{all, number, open, pseudorandom_bytes, revision};
 
 const MIB: usize = 1 << 20;
 
@@ -21,12 +23,15 @@ const MOUNT: &str = "mount -t tmpfs -o size=64m tmpfs \"$0\" || exit 77; exec \"
 const NOT_MOUNTED: i32 = 77;
 
 pub(crate) fn full_disk_is_reported_without_data_loss(kind: Kind) {
+    if let Some(directory) = child_argument() {
+        return fill_the_disk(kind, Path::new(&directory));
+    }
+
     let directory = tempfile::tempdir().unwrap();
-    let mut command = Command::new("unshare");
-    command.args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT]);
-    command.args([directory.path(), &std::env::current_exe().unwrap()]);
-    as_child(&mut command, "child_fills_the_disk", kind, directory.path());
-    let output = command
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT]);
+    unshare.arg(directory.path());
+    let output = wrapped_child_command(unshare, directory.path())
         .output()
         .expect("this test needs `unshare` of util-linux");
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -68,11 +73,8 @@ fn retry(mut call: impl FnMut() -> Result<(), Error>) {
     }
 }
 
-/// Runs the child process. Returns immediately in any other process.
-pub(crate) fn fill_the_disk() {
-    let Some((directory, kind)) = child_arguments() else {
-        return;
-    };
+/// The role of the child process.
+fn fill_the_disk(kind: Kind, directory: &Path) {
     let filler = directory.join("filler");
     let directory = directory.join("engine");
     let engine = open(kind, &directory);
@@ -115,12 +117,14 @@ pub(crate) fn fill_the_disk() {
 const LIMIT: &str = "trap '' XFSZ; ulimit -f 800; exec \"$@\"";
 
 pub(crate) fn failed_writes_are_never_reported_as_durable(kind: Kind) {
+    if let Some(directory) = child_argument() {
+        return exceed_the_file_size_limit(kind, Path::new(&directory));
+    }
+
     let directory = tempfile::tempdir().unwrap();
-    let mut command = Command::new("sh");
-    command.args(["-c", LIMIT, "sh"]);
-    command.arg(std::env::current_exe().unwrap());
-    let test = "child_exceeds_the_file_size_limit";
-    as_child(&mut command, test, kind, directory.path());
+    let mut shell = Command::new("sh");
+    shell.args(["-c", LIMIT, "sh"]);
+    let mut command = wrapped_child_command(shell, directory.path());
     let output = command.output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -133,12 +137,9 @@ pub(crate) fn failed_writes_are_never_reported_as_durable(kind: Kind) {
     check(&*engine, applied);
 }
 
-/// Runs the child process. Returns immediately in any other process.
-pub(crate) fn exceed_the_file_size_limit() {
-    let Some((directory, kind)) = child_arguments() else {
-        return;
-    };
-    let engine = open(kind, &directory);
+/// The role of the child process.
+fn exceed_the_file_size_limit(kind: Kind, directory: &Path) {
+    let engine = open(kind, directory);
     append(&*engine, 1).unwrap();
     append(&*engine, 2).unwrap();
     engine.flush().unwrap();

@@ -1,8 +1,7 @@
 //! Functions that the tests share.
 
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::Arc;
 
 use metastore_engine::{Batch, Engine, Keyspace, Kind, Options, ReadRows};
@@ -78,21 +77,4 @@ pub(crate) fn number(bytes: Option<Vec<u8>>) -> u64 {
     bytes.map_or(0, |bytes| {
         u64::from_le_bytes(bytes.try_into().expect("eight bytes"))
     })
-}
-
-const CHILD_DIRECTORY: &str = "METASTORE_ENGINE_CHILD_DIRECTORY";
-const CHILD_KIND: &str = "METASTORE_ENGINE_CHILD_KIND";
-
-/// Makes `command`, which ends with the test binary, run `test` as a child process.
-pub(crate) fn as_child(command: &mut Command, test: &str, kind: Kind, directory: &Path) {
-    command.args(["--exact", test, "--nocapture"]);
-    command.env(CHILD_DIRECTORY, directory);
-    command.env(CHILD_KIND, kind.name());
-}
-
-/// Returns the arguments of a child process, or None in any other process.
-pub(crate) fn child_arguments() -> Option<(PathBuf, Kind)> {
-    let directory = std::env::var(CHILD_DIRECTORY).ok()?;
-    let kind = std::env::var(CHILD_KIND).ok()?;
-    Some((directory.into(), kind.parse().unwrap()))
 }

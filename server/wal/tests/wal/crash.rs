@@ -1,15 +1,14 @@
 //! Kills a process that writes a log, and checks that everything it reported durable exists.
 
-use std::env;
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 
+use metastore_child_process::{child_argument, child_command};
 use metastore_wal::Options;
 
 use crate::support::{at, directory, item, open, options, read_all};
 
-const DIRECTORY: &str = "METASTORE_TEST_LOG";
 const ROUNDS: u64 = 20;
 
 fn child_options(directory: &Path) -> Options {
@@ -26,13 +25,9 @@ fn length_of(index: u64) -> usize {
     (index * 37 % 1500) as usize
 }
 
-/// The process that is killed. It does nothing unless another test starts it. Prints the durable entries.
-#[test]
-fn writer_process() {
-    let Some(directory) = env::var_os(DIRECTORY) else {
-        return;
-    };
-    let log = open(&child_options(Path::new(&directory)));
+/// The role of the child process. It prints the durable entries.
+fn write_until_killed(directory: &Path) {
+    let log = open(&child_options(directory));
     let first = log.log_summary().last.map_or(0, |last| last.index + 1);
     for index in first.. {
         let items = vec![item(term_of(index), index, length_of(index))];
@@ -53,21 +48,17 @@ fn writer_process() {
     }
 }
 
-fn start(directory: &Path) -> Child {
-    Command::new(env::current_exe().unwrap())
-        .args(["crash::writer_process", "--exact", "--nocapture"])
-        .env(DIRECTORY, directory)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap()
-}
-
 #[test]
 fn durable_entries_survive_a_kill() {
+    if let Some(directory) = child_argument() {
+        return write_until_killed(Path::new(&directory));
+    }
+
     let directory = directory();
     let mut durable = None;
     for round in 0..ROUNDS {
-        let mut child = start(directory.path());
+        let mut command = child_command(directory.path());
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap())
             .lines()
             .map(Result::unwrap);

@@ -1,11 +1,12 @@
 //! A full disk: a small file system in a separate mount namespace.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
-use std::{env, fs};
 
+use metastore_child_process::{child_argument, wrapped_child_command};
 use metastore_member_id::MemberId;
 use metastore_wal::{Error, LogSpace, Options, Vote};
 
@@ -14,20 +15,17 @@ use crate::support::{
     Log, TestEntry, append, at, directory, item, items, open, options, read_all, segments, start,
 };
 
-const DIRECTORY: &str = "METASTORE_TEST_SMALL_DISK";
 const MOUNT: &str = "mount -t tmpfs -o size=16m tmpfs \"$0\" || exit 77; exec \"$@\"";
 const NOT_MOUNTED: i32 = 77;
 const LEN: usize = 60_000;
 
-/// Runs a test of this binary again, with a small file system.
-fn run_on_small_disk(test: &str) {
+/// Runs the current test in a child process, with a small file system.
+fn run_on_small_disk() {
     let directory = tempfile::tempdir().unwrap();
-    let output = Command::new("unshare")
-        .args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT])
-        .arg(directory.path())
-        .arg(env::current_exe().unwrap())
-        .args([&format!("full_disk::{test}"), "--exact", "--nocapture"])
-        .env(DIRECTORY, directory.path())
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--user", "--map-root-user", "--mount", "sh", "-c", MOUNT]);
+    unshare.arg(directory.path());
+    let output = wrapped_child_command(unshare, directory.path())
         .output()
         .expect("this test needs `unshare` of util-linux");
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -42,7 +40,7 @@ fn run_on_small_disk(test: &str) {
 
 /// Returns the path of the small file system, in the process that has one.
 fn small_disk() -> Option<PathBuf> {
-    env::var_os(DIRECTORY).map(PathBuf::from)
+    child_argument().map(PathBuf::from)
 }
 
 fn small_options(directory: &Path) -> Options {
@@ -74,7 +72,7 @@ fn start_append(log: &Log, items: Vec<TestEntry>) -> Receiver<Result<(), Error>>
 #[test]
 fn full_log_waits_until_it_is_purged() {
     let Some(directory) = small_disk() else {
-        return run_on_small_disk("full_log_waits_until_it_is_purged");
+        return run_on_small_disk();
     };
     let log = open(&small_options(&directory));
     // Segments of 15 MiB fit on the disk. The last one is in use after 13 MiB.
@@ -108,7 +106,7 @@ fn full_log_waits_until_it_is_purged() {
 #[test]
 fn disk_filled_by_other_files_is_detected() {
     let Some(directory) = small_disk() else {
-        return run_on_small_disk("disk_filled_by_other_files_is_detected");
+        return run_on_small_disk();
     };
     let log = open(&small_options(&directory));
     append(&log, items(1, 0..5, LEN));
@@ -139,7 +137,6 @@ fn disk_filled_by_other_files_is_detected() {
     println!("lost nothing");
 }
 
-const LIMITED: &str = "METASTORE_TEST_LIMITED_FILES";
 /// Ignores the signal and limits files to 16 KiB; dash counts in sectors, other shells in KiB.
 const LIMIT: &str = "trap '' XFSZ; ulimit -f 32; exec \"$@\"";
 
@@ -150,13 +147,9 @@ fn limited_options(directory: &Path) -> Options {
     options
 }
 
-/// The process whose writes fail. It does nothing unless another test starts it.
-#[test]
-fn process_with_limited_files() {
-    let Some(directory) = env::var_os(LIMITED) else {
-        return;
-    };
-    let log = open(&limited_options(Path::new(&directory)));
+/// The role of the child process, whose files are limited.
+fn write_until_failure(directory: &Path) {
+    let log = open(&limited_options(directory));
     let next = log.log_summary().last.unwrap().index + 1;
     for index in next.. {
         let result = start_append(&log, vec![item(1, index, 1000)]).recv();
@@ -193,20 +186,18 @@ fn process_with_limited_files() {
 
 #[test]
 fn failed_write_stops_the_log_without_data_loss() {
+    if let Some(directory) = child_argument() {
+        return write_until_failure(Path::new(&directory));
+    }
+
     let directory = directory();
     append(
         &open(&limited_options(directory.path())),
         items(1, 0..2, 1000),
     );
-    let output = Command::new("sh")
-        .args(["-c", LIMIT, "sh"])
-        .arg(env::current_exe().unwrap())
-        .args([
-            "full_disk::process_with_limited_files",
-            "--exact",
-            "--nocapture",
-        ])
-        .env(LIMITED, directory.path())
+    let mut shell = Command::new("sh");
+    shell.args(["-c", LIMIT, "sh"]);
+    let output = wrapped_child_command(shell, directory.path())
         .output()
         .unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
