@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 use tonic::Code;
 
 use crate::member::{
-    CLUSTER, Group, M1, M2, M3, STRANGER, start_all, url, wait_until_led_by, within,
+    CLUSTER, Group, M1, M2, M3, STABLE_TIMES, STRANGER, start_all, url, wait_until_led_by, within,
 };
 use crate::network::NetworkLink;
 
@@ -68,7 +68,7 @@ async fn a_clone_loses_its_connection_when_the_original_answers_again() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clone_is_rejected_while_the_original_answers_only_over_open_connections() {
-    let (group, members) = start_all(&[M1, M2, M3], None).await;
+    let (group, members) = start_all(&[M1, M2, M3], Some(STABLE_TIMES)).await;
     let leader = members
         .iter()
         .find(|member| Some(member.id()) == members[0].leader());

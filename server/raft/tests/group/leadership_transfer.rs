@@ -1,5 +1,7 @@
 //! A transfer of leadership that fails.
 
+use std::time::Duration;
+
 use futures::FutureExt as _;
 
 use crate::member::{M1, M2, M3, M4, M5, leader_of, start_all, until, within};
@@ -7,7 +9,9 @@ use crate::member::{M1, M2, M3, M4, M5, leader_of, start_all, until, within};
 /// Only the leader reaches a quorum, so no other member can end the transfer with an election.
 #[tokio::test]
 async fn a_leader_continues_when_the_target_does_not_campaign() {
-    let (_group, members) = start_all(&[M1, M2, M3, M4, M5], None).await;
+    // The leader must outlast a stalled thread, but the test waits for the end of the transfer.
+    let times = (Duration::from_millis(50), Duration::from_secs(2));
+    let (_group, members) = start_all(&[M1, M2, M3, M4, M5], Some(times)).await;
     let (leader, followers) = leader_of(&members);
     for one in &followers {
         for other in &followers {

@@ -31,6 +31,9 @@ pub(crate) const STRANGER: MemberId = MemberId::new(9);
 /// The only lease that every member can renew.
 pub(crate) const LEASE: i64 = 3;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A heartbeat interval and an election timeout with which a stalled thread causes no election.
+pub(crate) const STABLE_TIMES: (Duration, Duration) =
+    (Duration::from_millis(50), Duration::from_secs(10));
 
 /// The network and the directory of some members.
 pub(crate) struct Group {
@@ -65,6 +68,19 @@ impl Group {
         observer: Option<Box<dyn Observer>>,
     ) -> Member {
         self.run(id, ids, observer, |_| {}).await
+    }
+
+    /// Does the same as [`Self::start`], with [`STABLE_TIMES`].
+    pub(crate) async fn start_stable(
+        &self,
+        id: MemberId,
+        ids: &[MemberId],
+        observer: Option<Box<dyn Observer>>,
+    ) -> Member {
+        let configure = |options: &mut Options| {
+            (options.settings.heartbeat, options.settings.election) = STABLE_TIMES;
+        };
+        self.run(id, ids, observer, configure).await
     }
 
     /// Starts an empty member that was added to a running cluster, whose members are now `ids`.

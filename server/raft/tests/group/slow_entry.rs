@@ -68,11 +68,15 @@ pub(crate) struct DeletingMembers {
 /// applying the deletion.
 pub(crate) async fn start_deletion(ids: &[MemberId]) -> DeletingMembers {
     let (group, mut members) = (Group::new(Network::new()), Vec::new());
-    for &id in ids {
+    // The first member campaigns when it starts, so the others must be reachable by then.
+    for &id in ids.iter().rev() {
         let gate = Arc::<Gate>::default();
         let observer = Box::new(GatedDeletions(gate.clone()));
-        members.push((group.start(id, ids, Some(observer)).await, gate));
+        // A new leader would serve no read until it has applied the deletion.
+        let member = group.start_stable(id, ids, Some(observer)).await;
+        members.push((member, gate));
     }
+    members.reverse();
     until("all members know the leader", || {
         members.iter().all(|(member, _)| member.leader().is_some())
     })

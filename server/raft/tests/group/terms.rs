@@ -12,8 +12,8 @@ use prost::Message;
 
 use crate::load::{Load, check_no_lost_writes, put};
 use crate::member::{
-    M1, M2, M3, Member, leader_of, put_request, start_all, take_leader, until, wait_until_led_by,
-    within,
+    M1, M2, M3, Member, STABLE_TIMES, leader_of, put_request, start_all, take_leader, until,
+    wait_until_led_by, within,
 };
 
 const ALL: [MemberId; 3] = [M1, M2, M3];
@@ -63,7 +63,7 @@ async fn only_client_writes_survive_a_replaced_leader() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn decisions_of_an_earlier_term_are_rejected() {
-    let (_group, members) = start_all(&ALL, None).await;
+    let (_group, members) = start_all(&ALL, Some(STABLE_TIMES)).await;
     let (first, followers) = leader_of(&members);
     let term = first.term();
     let decide = |term, key: &str| first.raft.propose_as_leader(term, decision(key));
