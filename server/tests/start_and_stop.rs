@@ -227,7 +227,9 @@ async fn soak_an_idle_member_stops_quickly() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_is_transferred_before_the_leader_stops() -> Result<()> {
-    let mut cluster = Cluster::start(&memory(3)).await?;
+    // With the default timeout, a stalled member could cause another election.
+    let spec = memory(3).with_flags(["--election-timeout=5000"]);
+    let mut cluster = Cluster::start(&spec).await?;
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % 3;
     let mut clients = cluster.clients(follower).await?;

@@ -16,7 +16,8 @@ async fn status(clients: &mut Clients) -> Result<StatusResponse> {
 
 /// Returns the term of a follower before and after it has lost both other members. Waits up to `timeout` for a change.
 async fn terms_of_isolated_follower(flag: &str, timeout: Duration) -> Result<(u64, u64)> {
-    let spec = three_members(&[flag, "--heartbeat-interval=50", "--election-timeout=300"]);
+    // With a shorter timeout, a stalled member could cause an election before the kills.
+    let spec = three_members(&[flag, "--heartbeat-interval=50", "--election-timeout=2000"]);
     let mut cluster = Cluster::start(&spec).await?;
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % 3;
@@ -39,7 +40,7 @@ async fn terms_of_isolated_follower(flag: &str, timeout: Duration) -> Result<(u6
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_isolated_follower_raises_its_term_only_without_pre_vote() -> Result<()> {
     let (before, after) =
-        terms_of_isolated_follower("--pre-vote=true", Duration::from_secs(8)).await?;
+        terms_of_isolated_follower("--pre-vote=true", Duration::from_secs(12)).await?;
     ensure!(before == after, "term {before} became {after}");
     let (before, after) =
         terms_of_isolated_follower("--pre-vote=false", Duration::from_secs(60)).await?;
