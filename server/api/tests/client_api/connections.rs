@@ -148,7 +148,8 @@ async fn stopping_ends_streams_and_frees_the_port() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn completes_running_requests_before_it_stops() {
-    let server = Arc::new(TestServer::start().await);
+    // After the default time, the port would cut off a write whose thread stalls.
+    let server = TestServer::start_with_drain(Duration::from_secs(60)).await;
     let mut requests = Vec::new();
     for number in 0..50 {
         let mut kv = server.kv().await;

@@ -54,16 +54,28 @@ impl TestServer {
 
     pub(crate) async fn start_with_node(change: impl FnOnce(&mut metastore_node::Options)) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
-        Self::start_changed(Listener::Tcp(listener), api_options(), change).await
+        let listener = Listener::Tcp(listener);
+        Self::start_changed(listener, api_options(), connection_options(), change).await
+    }
+
+    /// Starts a member whose port gives running requests this time when it stops.
+    pub(crate) async fn start_with_drain(drain: Duration) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("port");
+        let connections = ConnectionOptions {
+            drain,
+            ..connection_options()
+        };
+        Self::start_changed(Listener::Tcp(listener), api_options(), connections, |_| {}).await
     }
 
     pub(crate) async fn start_on(listener: Listener, api: Options) -> Self {
-        Self::start_changed(listener, api, |_| {}).await
+        Self::start_changed(listener, api, connection_options(), |_| {}).await
     }
 
     async fn start_changed(
         listener: Listener,
         api: Options,
+        connections: ConnectionOptions,
         change: impl FnOnce(&mut metastore_node::Options),
     ) -> Self {
         let directory = tempfile::tempdir().expect("temporary directory");
@@ -84,10 +96,6 @@ impl TestServer {
             limit: ConnectionLimit::new("client", 1000),
         };
         let stop = CancellationToken::new();
-        let connections = ConnectionOptions {
-            transfer_drain: Duration::from_secs(3600),
-            ..ConnectionOptions::default()
-        };
         let task = tokio::spawn(port.serve(api.clone(), connections, stop.clone()));
         Self {
             node,
@@ -142,6 +150,13 @@ pub(crate) fn api_options() -> Options {
         tokens: TokenProvider::Simple,
         bcrypt_cost: 4,
         users_by_certificate: false,
+    }
+}
+
+fn connection_options() -> ConnectionOptions {
+    ConnectionOptions {
+        transfer_drain: Duration::from_secs(3600),
+        ..ConnectionOptions::default()
     }
 }
 
