@@ -49,7 +49,7 @@ pub struct Options {
     /// The maximum memory of RocksDB's write buffers and block cache together. The memory engine
     /// ignores this limit.
     pub memory_budget_bytes: usize,
-    /// Maximum disk bandwidth of RocksDB's flushes and compactions together.
+    /// Maximum disk bandwidth of RocksDB's flushes and compactions together; 0 for no limit.
     pub background_bytes_per_second: u64,
     /// The maximum number of SST files that RocksDB keeps open.
     pub open_files: u32,

@@ -145,6 +145,7 @@ impl RocksEngine {
                 Operation::DeleteRange { space, from, to } if from < to => {
                     encoded.delete_range_cf(family(space), from, to);
                 }
+                // An empty range deletes nothing.
                 Operation::DeleteRange { .. } => {}
             }
         }

@@ -47,6 +47,9 @@ fn request_command(data: &Bytes, min_lease_ttl: i64) -> Result<Option<Command>, 
         return Ok(None);
     }
 
+    // Data that is no `InternalRaftRequest` may be a request of etcd's v2 API. Such a request is
+    // skipped if it only publishes a member or the cluster version (`is_metadata`). Any other one
+    // cannot be imported.
     let Ok(internal) = InternalRaftRequest::decode(data.clone()) else {
         return match V2Request::decode(data.clone()) {
             Ok(v2) if v2.is_metadata() => Ok(None),

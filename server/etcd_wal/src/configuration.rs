@@ -49,6 +49,7 @@ impl Configuration {
                 self.learners.remove(&id);
                 self.voters.remove(&id);
             }
+            // A change of peer URLs, or the addition of a voter as a learner, changes nothing.
             _ => {}
         }
     }

@@ -104,6 +104,8 @@ impl RaftLog {
     /// # Errors
     /// Fails if the log is missing or corrupt.
     pub fn read_ids(directory: &Path) -> Result<(u64, u64), Error> {
+        // No entries are needed. With the index `u64::MAX`, no segment starts too late, and `add`
+        // below keeps no entry.
         let segments = select_segments(directory, u64::MAX)?;
         let last = segments.last().ok_or_else(|| missing_ids(directory))?;
         let mut reader = SegmentReader::open(last.path(directory), true)?;
@@ -173,6 +175,9 @@ impl RaftLog {
         self.check_term(applied)?;
         self.entries.retain(newer);
 
+        // Two lists of members that differ by one change have overlapping quorums. After a second
+        // change that the database lacks, the quorums of two members may not overlap, so such a log
+        // is rejected.
         let is_change = |entry: &&RaftEntry| entry.kind == entry_kind::CONFIGURATION_CHANGE;
         match self.entries.iter().filter(is_change).nth(1) {
             Some(second) => Err(Error::MembershipChanges(second.index)),

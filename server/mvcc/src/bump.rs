@@ -32,9 +32,10 @@ impl Writer {
         let engine = store.engine();
         let mut batch = Batch::new();
         // A store has at most one empty record, as in etcd, so the former one is deleted. If the
-        // search for it meets an unreadable record, no new one is written either. The compaction
-        // revision alone is enough to raise the revision, and this member may have the last copy of
-        // the data, so it must still be able to start.
+        // search for it meets an unreadable record, no new one is written either, because the store
+        // could then have two. That is not an error: the compaction revision alone is enough to
+        // raise the revision, and this member may be the only one that still has the data, so it
+        // must be able to start.
         match find_empty_record(&*engine, store.compact_revision()) {
             Ok(former) => {
                 if let Some(key) = former {

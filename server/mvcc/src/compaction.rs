@@ -42,7 +42,7 @@ pub(crate) fn run(shared: &StoreInner) {
     while let Some(task) = shared.compaction.next() {
         let scheduled = task.scheduled;
         // The persister must first have written the compaction revision to the engine, together
-        // with all changes before it.
+        // with all changes before it. The wait returns false if the store stops.
         if !shared.persister.wait_for_checkpoint(task.checkpoint) {
             return;
         }
@@ -91,7 +91,7 @@ fn finish_last_hash(shared: &StoreInner) {
 }
 
 /// Compacts the store at `to`, and returns the hash at that revision. The previous compaction
-/// finished at `from`. Returns `None` if the store stops.
+/// finished at `from`, which is -1 if there was none. Returns `None` if the store stops.
 fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionHash>, Error> {
     tracing::info!(revision = to, "compact tree index");
     let removed_before = shared.compaction.removed();
@@ -106,8 +106,9 @@ fn compact(shared: &StoreInner, from: i64, to: i64) -> Result<Option<CompactionH
     let since = Instant::now();
     let mut locked = Duration::ZERO;
     let metrics = &shared.metrics;
-    // This is `None` unless the compaction keeps no key at all. Normally the scan below hashes only
-    // the changes since `from`, and the hash is completed later.
+    // If the compaction keeps nothing at all, etcd's hash includes records that are about to be
+    // removed, so the whole hash is computed now. Normally this is `None`: the scan below then
+    // hashes only the changes since `from`, and the hash is completed later.
     let hash = shared.hash_before_compaction(from, to)?;
 
     let mut started = Instant::now();

@@ -47,7 +47,7 @@ impl Event {
     }
 
     /// Returns the record that the engine stores for this event. That of a deletion contains only
-    /// the key.
+    /// the key. The key is the first field of `kv`, so the bytes up to its end are such a record.
     pub(crate) fn record(&self) -> &[u8] {
         match self.kind {
             EventKind::Put => &self.kv,
@@ -77,7 +77,8 @@ pub struct EventLimits {
     /// are still in memory always have it.
     pub with_prev: bool,
     /// Whether to return events below the compaction revision, as long as the compaction has not
-    /// started to remove them. [`crate::Store::pin_events`] delays their removal.
+    /// started to remove them. [`crate::Store::pin_events`] delays their removal. The dispatcher
+    /// and synced watches set this, so that a compaction does not end a watch that had caught up.
     pub compacted: bool,
 }
 

@@ -110,6 +110,8 @@ impl StoreInner {
         }
         hasher.flush_pending_records()?;
 
+        // A compaction that has given up waiting for a pin may have removed versions from the index
+        // during the computation. The hash could then be wrong, so the request fails.
         if !pin.is_valid() || compact_pin.is_some_and(|pin| !pin.is_valid()) {
             return Err(self.compacted_error());
         }
@@ -165,6 +167,8 @@ impl StoreInner {
         match compaction.part {
             HashCompleteness::Complete(hash) => Ok(hash),
             HashCompleteness::MissingPrefix(tail, bytes) => {
+                // `has_live_keys` is true, because a compaction that keeps nothing already has its
+                // complete hash from `hash_before_compaction`.
                 let mut hasher = Hasher::new(self, compaction.previous, compaction.revision, true);
                 let end = Revision::start_of(compaction.previous + 1);
                 hasher.hash_snapshot(&*self.engine.snapshot()?, end)?;

@@ -78,7 +78,7 @@ fn load_in_batches(
 /// neighbouring keys are in the same leaf.
 struct IndexLoader {
     index: Index,
-    /// The revision of the last finished compaction.
+    /// The revision of the last finished compaction; -1 if there is none.
     compacted: i64,
     batch: RowBatch,
     min_batch_bytes: usize,
@@ -217,6 +217,7 @@ struct Row {
 impl Row {
     /// Returns the index entry for a key whose first version is this row. Returns `None` for a
     /// deletion at the revision of the last compaction, which only the engine keeps for watchers.
+    /// Such a deletion still counts in the sums of the index, until the next compaction removes it.
     fn new_entry(&self, compacted: i64) -> Option<KeyVersions> {
         let is_kept_deletion = !self.version.is_live() && self.version.main == compacted;
         (!is_kept_deletion).then_some(KeyVersions {

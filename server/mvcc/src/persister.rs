@@ -57,7 +57,7 @@ pub(crate) fn run(shared: &StoreInner) {
 
             // The rows of the keyspace `System` and the applied value go into the last batch of a
             // checkpoint that has such a value. The running row is the one system row that changes
-            // with every checkpoint.
+            // with every checkpoint; its name is empty if the writer has set none.
             let is_end = at == checkpoint.end;
             let applied = checkpoint.applied.as_ref().filter(|_| is_end);
             if let Some(applied) = applied {
@@ -77,6 +77,8 @@ pub(crate) fn run(shared: &StoreInner) {
                 Some(_) => shared.engine.write(&batch),
             };
             if !write_with_retries(shared, &write) {
+                // The checkpoint goes back to the queue, where a backup can still find the changes
+                // that the engine lacks.
                 return shared.persister.set_ended(Some(checkpoint));
             }
 

@@ -98,9 +98,10 @@ pub fn copy_rows(
     Ok(())
 }
 
-/// Removes each placeholder, together with the earlier versions of its key. The old revisions are
-/// then incomplete, so the store is marked as compacted at `revision`. Returns the keys whose
-/// current value is lost. No store may be using the engine.
+/// Removes each placeholder, together with the earlier versions of its key, one of which would
+/// otherwise appear in place of the lost value. The old revisions are then incomplete, so the store
+/// is marked as compacted at `revision`. Returns the keys whose current value is lost. No store may
+/// be using the engine.
 pub fn remove_lost_values(engine: &dyn Engine, revision: i64) -> Result<Vec<Vec<u8>>, Error> {
     // For each key with a placeholder, the revision of its last one.
     let mut placeholders = BTreeMap::new();

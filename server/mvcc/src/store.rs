@@ -119,6 +119,7 @@ impl Store {
     /// Returns the number of keys in a range in O(log n). It includes the writes of an open
     /// transaction.
     pub fn count_keys(&self, key: &[u8], end: &[u8]) -> u64 {
+        // `i64::MAX` selects the newest state, for which the index always has a count.
         let count = count_from_index(
             &self.shared().index.read(),
             KeyRange::decode(key, end),
@@ -307,6 +308,8 @@ impl Store {
     pub fn snapshot_for_backup(&self) -> Result<Snapshot, Error> {
         self.snapshot().or_else(|error| {
             let shared = self.slot.load_full();
+            // `unwritten` returns `None` if the persister is still running, as with a full disk.
+            // The error of `snapshot` is then returned.
             let checkpoint = shared.persister.unwritten().ok_or(error)?;
             Snapshot::new(&shared, unwritten::view_after(&shared, checkpoint)?)
         })

@@ -64,6 +64,8 @@ impl Grouping {
                 may_extend = false;
             }
         }
+        // With the depth 0 the prefix is empty, and keys below `/registry/` may still be in other
+        // groups.
         (&key[..end], depth > 0)
     }
 }

@@ -412,6 +412,8 @@ impl Txn<'_> {
         }
 
         shared.notify_commit(self.main);
+        // One log entry can have many transactions. If their changes are large, the persister
+        // starts on them before the entry's checkpoint.
         if writer.uncheckpointed.bytes.pending >= shared.options.part_bytes {
             writer.mark_part();
         }

@@ -87,8 +87,8 @@ impl Export {
 }
 
 /// Returns the hash that etcd computes for the same file (`Hash` in
-/// `server/storage/backend/backend.go`). It includes all buckets except the position in the log.
-/// Can block on the disk.
+/// `server/storage/backend/backend.go`). It includes all buckets, except the position in the log
+/// and the storage version. Can block on the disk.
 pub fn hash(snapshot: &Snapshot) -> Result<u32, Error> {
     let ignored = [schema::CONSISTENT_INDEX, schema::TERM];
     let mut hash = 0;
@@ -251,8 +251,9 @@ fn meta_rows(
     Ok(rows)
 }
 
-/// Returns the storage version for the file. During a downgrade it is the previous version, as in
-/// etcd. That version has the same schema.
+/// Returns the storage version for the file: the newest supported one. If the cluster version is
+/// the previous minor version, as during a downgrade, the file names that one, as in etcd. It has
+/// the same schema.
 fn storage_version(cluster: &ClusterState) -> String {
     let (major, minor) = STORAGE_VERSION;
     let previous = format!("{major}.{}.0", minor - 1);

@@ -58,6 +58,8 @@ pub fn hash_kv_with_later_records<E: From<Error>>(
     compact_revision: i64,
     progress: ProgressCallback<'_>,
 ) -> Result<HashKv, E> {
+    // If the file is compacted at a later revision than `compact_revision`, it may lack records
+    // that the requested hash includes.
     if compact_revision.max(0) < compactions(source)?.scheduled {
         return Err(Error::Compacted.into());
     }
@@ -85,9 +87,9 @@ fn hash_records<E: From<Error>>(
 ) -> Result<HashKv, E> {
     let mut newest = NewestVersions::default();
     // The first pass finds the newest version of each key at `revision`. `at.main` is the revision
-    // of a record, without its number within that revision. `last` is the newest such revision up
-    // to `revision`, and `deleted` has the keys that it has deleted. etcd counts those as deleted
-    // even if the same revision has put them again.
+    // of a record, without its number within that revision. `current` becomes the newest revision
+    // of the store. `last` is the newest revision up to `revision` that has records, and `deleted`
+    // has the keys that it has deleted.
     let mut last = 0;
     let mut deleted = HashSet::<Box<[u8]>>::new();
     let mut current = compact_revision.max(1);
@@ -115,6 +117,8 @@ fn hash_records<E: From<Error>>(
     }
 
     let hash_revision = if revision == 0 { current } else { revision };
+    // etcd counts the keys that the hashed revision itself has deleted as deleted, even if the same
+    // revision has put them again.
     if last == hash_revision {
         newest.0.retain(|key, _| !deleted.contains(key));
     }
@@ -129,7 +133,8 @@ fn hash_records<E: From<Error>>(
     }
 
     // The last pass hashes the records. Of those up to the compact revision, it includes only the
-    // ones in `newest`.
+    // ones in `newest`. A compaction keeps the deletions at its own revision, but etcd omits them
+    // from the hash.
     let mut hash = crc32c::crc32c(bucket::KEY.as_bytes());
     read(&mut |at, deletion, key, record_key, value| {
         let is_superseded = at.main <= compact_revision && newest.0.get(record_key) != Some(&at);

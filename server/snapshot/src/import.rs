@@ -54,7 +54,8 @@ pub struct Imported {
     /// Total size of the values so far.
     pub bytes: u64,
     /// The revision of the newest empty record, if the revision was ever raised. Raising a revision
-    /// includes a compaction, which removes all earlier records of this kind.
+    /// includes a compaction, which in etcd removes all earlier records of this kind. So an import
+    /// and a further raise keep only the newest one.
     pub raised: Option<Revision>,
 }
 
@@ -221,6 +222,7 @@ impl Importer<'_> {
             return Ok(());
         }
 
+        // The key and the content of a record each say whether it is a deletion, and must agree.
         if deletion != is_deletion(record) {
             return Err(corrupt());
         }

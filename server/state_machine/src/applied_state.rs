@@ -11,7 +11,7 @@ use crate::{FatalError, LogPosition, system_rows};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AppliedState {
     pub applied: Option<LogPosition>,
-    /// Raft's own description of its voters and learners, which the state machine stores without
+    /// Raft's own encoding of its voters and learners, which the state machine stores without
     /// interpreting it (see [`crate::StateMachine::apply_membership`]).
     pub raft_membership: Option<Vec<u8>>,
 }
@@ -49,8 +49,8 @@ impl AppliedState {
         Ok(snapshot.read_system(system_rows::AUTH_ENABLED)?.is_some())
     }
 
-    /// Reads raft's description of the state's history, in two parts: the earlier one, which
-    /// changes rarely, and the current one (see [`crate::StateMachine::raft_history`]).
+    /// Reads raft's summary of the state's history, in two parts: the earlier one, which changes
+    /// rarely, and the current one (see [`crate::StateMachine::raft_history`]).
     pub fn read_history(snapshot: &Snapshot) -> Result<[Option<Vec<u8>>; 2], FatalError> {
         Ok([
             snapshot.read_system(system_rows::RAFT_HISTORY)?,

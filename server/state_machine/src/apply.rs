@@ -33,9 +33,8 @@ use crate::{
 };
 
 impl StateMachine {
-    /// Applies an entry. The caller sets `with_outcomes` if clients of this member may be waiting
-    /// for the responses, and then gets one outcome for each command. Otherwise the result is
-    /// empty.
+    /// Applies an entry. `with_outcomes` is set if clients of this member may be waiting for the
+    /// responses, and the result then has one outcome for each command. Otherwise it is empty.
     ///
     /// An entry at or below [`StateMachine::applied`] is skipped and has no outcomes.
     ///

@@ -113,8 +113,9 @@ impl Auth {
         }
     }
 
-    /// Rejects a caller without the role root, and requests without a user (etcd:
-    /// `IsAdminPermitted`).
+    /// While authentication is enabled, rejects a caller without the role root, and requests
+    /// without a user (etcd: `IsAdminPermitted`). Unlike the checks of ranges, this ignores the
+    /// caller's auth revision.
     ///
     /// # Errors
     /// [`Error::UserEmpty`], [`Error::UserNotFound`] or [`Error::PermissionDenied`].
@@ -238,7 +239,7 @@ impl Auth {
         self.roles.insert_mut(name, Arc::new(role));
     }
 
-    /// Removes a role. The caller must also remove it from its users.
+    /// Removes a role. It stays in the lists of its users until `set_user` replaces them.
     pub(crate) fn remove_role(&mut self, name: &str) {
         self.roles.remove_mut(name);
     }

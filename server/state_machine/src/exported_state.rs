@@ -168,7 +168,7 @@ pub fn delete_alarm(batch: &mut Batch, alarm: &AlarmMember) {
     batch.delete(Keyspace::System, &name);
 }
 
-/// Adds raft's description of the [history](crate::StateMachine::raft_history) with which a state
+/// Adds raft's summary of the [history](crate::StateMachine::raft_history) with which a state
 /// begins to a batch.
 pub fn put_raft_history(batch: &mut Batch, history: &[u8]) {
     batch.put(Keyspace::System, system_rows::RAFT_HISTORY, history);

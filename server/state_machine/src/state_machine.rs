@@ -78,6 +78,7 @@ impl StateMachine {
         };
 
         machine.load()?;
+        // A new store has no cluster id yet, which `load` reports as 0.
         if machine.tables.members.read().cluster_id == 0 {
             machine.set_cluster_id(options.cluster_id);
         }
@@ -92,6 +93,7 @@ impl StateMachine {
     /// Fails if the store cannot be read or belongs to another cluster. The member must stop then.
     pub fn replace_store(&mut self, store: Store, writer: Writer) -> Result<(), FatalError> {
         let expected = self.tables.members.read().cluster_id;
+        // A store without a cluster id is accepted.
         let found = system_rows::read_number(&store, system_rows::CLUSTER_ID)?.unwrap_or(expected);
         if found != expected {
             return Err(FatalError::ClusterIdMismatch { found, expected });
@@ -156,7 +158,7 @@ impl StateMachine {
         ])
     }
 
-    /// Stores raft's description of the member's history together with the next entry, without
+    /// Stores raft's summary of the member's history together with the next entry, without
     /// interpreting it. It has two parts: `current` changes with each entry, while `earlier`
     /// changes rarely and is `None` if it is unchanged.
     pub fn set_raft_history(&mut self, earlier: Option<&[u8]>, current: &[u8]) {

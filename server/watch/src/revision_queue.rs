@@ -154,9 +154,10 @@ impl RevisionQueue {
     }
 
     /// Releases the pins of the commits up to `through`. The stream calls this only when it finds
-    /// its next commits in the dispatcher's cache, because until then it may also have to read
-    /// small commits from the store. Returns the pin that the stream must keep for the previous
-    /// key-values, if it needs them.
+    /// its next commits in the dispatcher's cache, or when the queue is empty, because until then
+    /// it may also have to read small commits from the store. If the stream needs previous
+    /// key-values, this returns the oldest pin, which the stream keeps until it has delivered these
+    /// commits.
     pub(crate) fn unpin(&self, through: i64) -> Option<CommitPin> {
         let mut state = self.state.lock();
         let oldest = state.pins.front()?.pin.clone();
@@ -235,6 +236,8 @@ impl RevisionQueue {
 }
 
 impl PendingRevisions {
+    /// Keeps `pin` for the commits up to `through`. If there are too many pins, the newest existing
+    /// one is kept longer instead. That is enough, because a pin also protects all later commits.
     fn add_pin(&mut self, pin: &CommitPin, through: i64, is_large: bool) {
         let max_pins = if is_large { MAX_MARKS } else { MAX_SMALL_PINS };
         if self.pins.len() < max_pins {

@@ -145,6 +145,7 @@ impl WatchStream {
         // The revision is read after the range is registered, so that the dispatcher reports all
         // later commits.
         let revision = self.core.source.revision();
+        // The start revision 0 asks for the events after the current revision.
         let (mode, next) = match start {
             0 => (Mode::Synced, revision + 1),
             start if start > revision => (Mode::Synced, start),
@@ -295,6 +296,8 @@ impl WatchStream {
                 return false;
             }
         }
+        // Each call returns true if it has nothing for the stream to do now: the first for a read
+        // of commits from the store, and the second for a progress notification.
         self.poll_fetch(cx) && self.wait_for_progress()
     }
 

@@ -269,6 +269,7 @@ impl Dispatcher {
             self.notifier.has_watches.store(true, Ordering::Relaxed);
             fence(Ordering::SeqCst);
             self.skip_to(self.source.revision(), &mut registry, &mut wakers);
+            // The pin keeps compactions from removing the commits that are not matched yet.
             registry.unmatched = Some(self.source.pin(self.matched()));
         }
 
@@ -311,6 +312,7 @@ impl Dispatcher {
             matched
         };
 
+        // Nothing is left to match if the commits were just skipped.
         if self.matched() < target {
             // A large commit is continued, unless it was skipped meanwhile.
             *position = match position.take().filter(|next| next.main == matched + 1) {

@@ -71,6 +71,9 @@ pub(crate) fn salvage(path: &Path) -> Result<SalvagedRows, Error> {
 pub(crate) fn salvage_tables(path: &Path) -> Result<SalvagedRows, Error> {
     let folder = path.join(DB_SUBDIRECTORY);
     let families = families();
+    // `open` replaces the manifest by one that lists `tables`, and opens the database. Its outer
+    // error says that the manifest could not be written, and the inner one that RocksDB could not
+    // open the tables.
     let open = |tables: &[manifest::Table]| {
         manifest::write(&folder, &families, tables).map_err(Error::io("write to", &folder))?;
         Ok::<_, Error>(open_read_only(&options(), &folder))

@@ -3,7 +3,8 @@
 //! its SST files, and a tombstone is its entry for a deleted row.
 //!
 //! Memtables and block cache share the memory budget. Background work is limited in threads and
-//! bandwidth. Writes are blocked only if the disk fails.
+//! bandwidth. The limits at which RocksDB itself blocks writes are set high. The engine instead
+//! makes a write wait for a flush if the memtables have nearly used up the budget.
 
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options as Rocks,
@@ -72,6 +73,7 @@ const RATE_FAIRNESS: i32 = 10;
 /// flushes.
 pub(super) fn write_buffer_manager(options: &Options, cache: &Cache) -> WriteBufferManager {
     let bytes = flush_bytes(options, 0);
+    // With `false`, the object does not block writes at its limit.
     WriteBufferManager::new_write_buffer_manager_with_cache(bytes, false, cache.clone())
 }
 

@@ -65,9 +65,10 @@ fn detach_within_limits(
         (index.logical_bytes(), index.size().keys as usize)
     };
 
-    // The cursors that are already detached count towards the limits. `passed` collects those that
-    // must be detached. A cursor whose pin is invalid is left out, because an earlier compaction
-    // has already given up waiting for it.
+    // The cursors that are already detached count towards both limits: `free_keys` is the number of
+    // keys that further results may still have, and `retained` has their snapshots. `passed`
+    // collects the cursors that must be detached. A cursor whose pin is invalid is left out,
+    // because an earlier compaction has already given up waiting for it.
     let mut free_keys = keys.max(shared.options.detached_keys);
     let mut passed = Vec::new();
     let mut retained = Vec::new();
@@ -85,6 +86,9 @@ fn detach_within_limits(
     }
 
     let max_bytes = MIN_RETAINED_BYTES.max(RETAINED_FACTOR * bytes);
+    // No snapshot is taken in two cases. If no cursor must be detached, the work is done. If one
+    // more snapshot could retain too much together with the existing ones, all of `passed` are left
+    // for a later attempt.
     if passed.is_empty() || shared.snapshots.combined_bytes(&retained, bytes) > max_bytes {
         return Ok(passed.is_empty());
     }

@@ -298,9 +298,11 @@ impl Leaf {
             });
         }
 
-        // If keys are being inserted in order, anywhere in the tree, the leaf is split at the
-        // insertion point instead of in the middle. The following keys then fill the left leaf, so
-        // that no half-empty leaves remain. Otherwise each half gets the same number of entries.
+        // Keys are probably being inserted in order if the new one goes to the end of the leaf, or
+        // directly after the previous insertion and into the upper half. The leaf is then split at
+        // the insertion point instead of in the middle. The following keys go into the same leaf as
+        // the new one and fill it, so that no half-empty leaves remain. Otherwise each half gets
+        // the same number of entries.
         let in_order = at == MAX_LEAF_ENTRIES || at == self.next && at >= MAX_LEAF_ENTRIES / 2;
         let middle = if in_order { at } else { MAX_LEAF_ENTRIES / 2 };
         let mut right = self.split_off(middle);
@@ -439,6 +441,7 @@ impl Inner {
         self.live.insert(child + 1, right_live);
         self.separators.insert(child, &separator);
 
+        // A node with long separators is split before it has the maximum number of children.
         let is_heavy = self.separators.whole_bytes() > NODE_BYTES && self.children.len() > 3;
         if self.children.len() <= MAX_CHILDREN && !is_heavy {
             return None;

@@ -246,6 +246,7 @@ impl Index {
             bits
         });
 
+        // If no leaf has existing keys from `first` on, none of `keys` exists, and none is left.
         if found { remaining } else { &[] }
     }
 
@@ -268,6 +269,8 @@ impl Index {
         let found = tree.delete_in_first_leaf(from, to, &mut |leaf, range| {
             let bits = select(leaf, range);
             let main = deletion.next.main;
+            // Several deletions in this leaf form one run, if the transaction uses runs by now. A
+            // single deletion gets an event in any case.
             if deletion.uses_runs && bits.count_ones() > 1 {
                 let from = bits.trailing_zeros() as usize;
                 let to = bits.ilog2() as usize;
@@ -300,6 +303,7 @@ impl Index {
         found
     }
 
+    /// Updates the index's newest revision (`tip`) and its sums, if any key was deleted.
     fn finish_deletion(&mut self, deletion: &Deletion<'_>, sizes: &DeletedSizes) {
         if sizes.added > 0 {
             self.tip = deletion.next.main;

@@ -155,6 +155,8 @@ impl Persister {
         state.pending_bytes += bytes;
         state.pending_run_rows += changes.run_rows;
 
+        // The new checkpoint is merged into the last one, unless that is a part, or both together
+        // would exceed the size of a batch.
         let fits = state.checkpoints.back().is_some_and(|last| {
             let rows = last.run_rows + changes.run_rows;
             last.applied.is_some() && last.bytes + bytes + rows <= BATCH_BYTES
@@ -167,6 +169,9 @@ impl Persister {
         last.running_row.set(running_row.name, &running_row.value);
         last.run_rows += changes.run_rows;
 
+        // The thread is woken if it sleeps on an empty queue, or if it must stop gathering changes
+        // because many bytes are pending or a compaction waits. Otherwise it writes after its usual
+        // delay.
         if state.idle || state.pending_bytes >= IMMEDIATE_WRITE_BYTES || state.is_awaited() {
             state.idle = false;
             self.wakeup.notify_one();
@@ -303,6 +308,9 @@ impl Persister {
         }
         state.idle = false;
 
+        // The wait for more changes ends early if a writer, a flush or a compaction waits for the
+        // engine, if a second checkpoint is queued so that the first cannot grow any more, or if
+        // many bytes are pending.
         let deadline = Instant::now() + gather;
         while !state.stop
             && !state.urgent

@@ -36,8 +36,11 @@ struct CompactorState {
     stop: bool,
     /// The callbacks of [`Compactor::on_done`], each with the revision for which it waits.
     waiting: Vec<(i64, DoneCallback)>,
-    /// Whether the previous compaction was finished when the current one was scheduled. An
-    /// interruption resets it too. The hash of a compaction is kept only if this is true.
+    /// Whether the previous compaction was finished when the current one was scheduled. It is also
+    /// false after an interruption, and for a compaction that resumes after a restart. The hash of
+    /// a compaction is kept only if this is true. Otherwise the compaction may not have read the
+    /// same records as on other members, because some were already removed, or because it does the
+    /// work of two compactions.
     is_previous_finished: bool,
     /// The hashes of finished compactions that were not interrupted and did not start before the
     /// end of the previous one.

@@ -3,9 +3,9 @@
 //!
 //! Each command validates its request, and then builds an [`AuthUpdate`]. That writes the changed
 //! rows in one transaction of the store, and publishes a new immutable [`Auth`]. The *auth
-//! revision* counts these changes. A caller carries the one at which it was authenticated, so a
-//! greater one makes its permissions outdated. Each change is logged with etcd's message, and never
-//! with a password.
+//! revision* counts these changes, except the enabling of authentication. A caller carries the auth
+//! revision at which it was authenticated, and must authenticate again once the current one is
+//! greater. Each change is logged with etcd's message, and never with a password.
 
 use std::sync::Arc;
 

@@ -28,6 +28,7 @@ pub(super) fn grant(machine: &mut StateMachine, request: &LeaseGrantRequest) -> 
         return Err(Error::LeaseExists.into());
     }
 
+    // The remaining TTL 0 means that the lease has had no checkpoint yet.
     let mut txn = machine.writer.begin();
     txn.put_system(
         &system_rows::lease_name(id),

@@ -271,7 +271,8 @@ fn next(path: &mut BranchPath<'_>) -> bool {
         .expect("the path has an element for each nested transaction")
 }
 
-/// Rejects a range at a revision that is compacted or greater than `newest`.
+/// Rejects a range at a revision that is compacted or greater than `newest`. The revision 0 stands
+/// for the newest one, and `compacted` is -1 if the store was never compacted.
 pub(crate) fn check_revision(
     range: &RangeRequest,
     newest: i64,

@@ -139,8 +139,8 @@ impl PermissionChecker<'_> {
 
     fn check_put(&self, request: &PutRequest) -> Result<(), Error> {
         self.check_range(Access::Write, &request.key, &[])?;
-        // The caller needs write access to all keys of the lease. Otherwise it could cause the
-        // deletion of other users' keys, or could be unable to revoke the lease.
+        // As in etcd, the caller needs write access to all keys that the lease already has.
+        // Otherwise it would attach its key to a lease that it is not allowed to revoke.
         self.check_lease_write(request.lease)?;
         if request.prev_kv {
             self.check_range(Access::Read, &request.key, &[])?;
@@ -178,6 +178,7 @@ impl PermissionChecker<'_> {
         }
     }
 
+    /// Rejects a caller that cannot write all keys of a lease. The id 0 stands for no lease.
     fn check_lease_write(&self, lease: i64) -> Result<(), Error> {
         match lease {
             0 => Ok(()),

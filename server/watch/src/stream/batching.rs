@@ -7,7 +7,8 @@
 //! stream's queue; these are its *marks*. If the stream has fallen behind, the queue has only a
 //! *span* of revisions to search. *Unsynced* watches read from their own position. The commits come
 //! from the *ring*, the dispatcher's cache, or else from the store. Such a read is a *fetch*, and
-//! runs in the background.
+//! runs in the background. The stream's field `consumed` is the revision up to which batches were
+//! built for the synced watches, and a watch's field `next` is the first revision that it needs.
 //!
 //! There is one batch at a time. Synced and unsynced watches take turns. Unsynced watches with
 //! similar positions share their reads, and those with few events read only their own changes. A
@@ -82,6 +83,7 @@ impl WatchStream {
     /// Builds the next batch after the last one was delivered.
     pub(super) fn prepare_batch(&mut self, cx: &mut Context<'_>) -> FetchStep {
         let step = self.next_batch(cx);
+        // A stream that has caught up gives back its permit for large batches.
         if step == FetchStep::Idle && self.fetch.is_none() {
             self.release_large_batches();
         }
@@ -124,6 +126,8 @@ impl WatchStream {
             return FetchStep::Progressed;
         }
 
+        // The two kinds of watches take turns in being tried first. The other kind is tried only if
+        // the first has made no progress.
         self.unsynced_first = !self.unsynced_first;
         if self.unsynced_first && self.batch_for_unsynced() == FetchStep::Progressed {
             return FetchStep::Progressed;
@@ -168,6 +172,8 @@ impl WatchStream {
         if self.pending_revisions.is_empty() {
             match self.queue.next() {
                 QueueHead::Nothing => {
+                    // The synced watches have read everything, so their pins need not delay
+                    // compactions any more.
                     self.queue.unpin(self.consumed);
                     return FetchStep::Idle;
                 }
@@ -262,8 +268,9 @@ impl WatchStream {
                 return FetchStep::Progressed;
             }
 
-            // The watch has caught up: the revisions that it needs are not matched yet, and not
-            // used up by the synced watches.
+            // The watch has caught up if the dispatcher has not matched its next revision yet, and
+            // the synced watches have not passed it. All of its further events will then arrive
+            // through the queue, so it joins the synced watches.
             if next > self.core.matched().max(self.consumed) {
                 self.watches.set_mode(key, Mode::Synced);
                 step = FetchStep::Progressed;
@@ -419,6 +426,8 @@ impl WatchStream {
             }
             Err(PastReadError::Compacted(revision)) => self.skip_compacted(reader, revision),
             Err(error) => {
+                // The store has failed. The watches that waited for these commits are cancelled.
+                // The span of the synced ones is then dropped, so that it is not read again.
                 for key in self.readers_at(reader, from) {
                     self.cancel_after_error(key, &error);
                 }

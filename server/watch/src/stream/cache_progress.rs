@@ -145,8 +145,9 @@ impl CacheProgress {
     /// revision until the cache can send its next request.
     fn record_client_request(&mut self, revision: i64) {
         let now = Instant::now();
-        // Only a client that has read the revision on this connection is known to be
-        // kube-apiserver.
+        // A request long after the last read on this connection was probably caused by a read from
+        // another member. Without any read here, nothing is concluded, because only such a read
+        // shows that the client is kube-apiserver.
         let has_read_elsewhere = self
             .last_read
             .is_some_and(|read| now - read > MAX_REQUEST_DELAY);

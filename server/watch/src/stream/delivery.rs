@@ -83,9 +83,11 @@ impl WatchStream {
             return Ok(shared);
         }
 
-        // Previous key-values are omitted up to `compact_revision`. But a synced watch gets them
-        // even if they are compacted by now. In etcd it has them before a client can compact them,
-        // whereas here a store at its quota compacts at once.
+        // Previous key-values are omitted for the revisions up to `compact_revision`. For a synced
+        // watch that is 0, so that it gets them even if they are compacted by now. In etcd, a
+        // synced watch has its events before a client can compact them. Here a store at its quota
+        // compacts at once, and the watch would otherwise lack previous key-values that etcd
+        // delivers.
         let compact_revision = match watch.mode {
             Mode::Synced => 0,
             _ => self.core.source.compact_revision(),

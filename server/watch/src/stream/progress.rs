@@ -147,7 +147,8 @@ impl WatchStream {
 
         let live = self.synced_revision();
         // A watch that is unsynced, or has not reached its start revision, gets no notification in
-        // this interval.
+        // this interval. `future_start` is 0 unless the watch was created for a future revision,
+        // and `next` is the first revision that it needs.
         while let Some(key) = self.progress.due.pop_front() {
             if let Some(watch) = self.watches.get_mut(key)
                 && watch.mode == Mode::Synced
@@ -170,6 +171,8 @@ impl WatchStream {
         let due = &mut self.progress.due;
         due.clear();
         for (key, watch) in self.watches.iter_mut() {
+            // `progress_due` is `None` for a watch that has not asked for notifications. It is set
+            // here for the next interval, and a response with events clears it.
             if let Some(is_due) = &mut watch.progress_due {
                 if *is_due {
                     due.push_back(key);
@@ -249,7 +252,14 @@ impl WatchStream {
     /// Returns the revision up to which the synced watches have received all events. The caller
     /// must have delivered the whole current batch.
     fn synced_revision(&self) -> i64 {
-        // This is read before the queue, because the dispatcher updates the queue first.
+        // The synced watches have everything before the first revision that still waits for them:
+        // in `pending_revisions`, which the stream has already taken from its queue, or else in the
+        // queue. If none waits, they have all that is matched, or all that their batches have
+        // covered (`consumed`) if that is more.
+        //
+        // `matched` is read before the queue, because the dispatcher updates the queue first. In
+        // the other order, a revision could be matched in between, and be reported before its
+        // events.
         let matched = self.core.matched();
         if let Some(mark) = self.pending_revisions.front() {
             return mark - 1;
