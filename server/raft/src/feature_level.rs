@@ -48,6 +48,8 @@ impl LevelTracker {
 
     /// Recomputes and returns the level of the current members.
     pub(crate) fn refresh(&self) -> FeatureLevel {
+        // No other member has reported a level here. `NONE` is the lowest one, and so has no
+        // effect.
         self.update(FeatureLevel::NONE)
     }
 

@@ -127,8 +127,9 @@ impl Leases {
         wait_for_committed(replica).await.ok_or(NoAnswer)?;
 
         let result = query(&*self.lessor).map_err(|_| NoAnswer)?;
-        // A lease that is not found needs the confirmation even on a sole voter, because that also
-        // waits for the grants that were acknowledged before.
+        // A sole voter usually skips the confirmation. But it needs it if the lease is not found,
+        // because the confirmation also waits until all grants that were acknowledged before are
+        // applied.
         if result.is_some() && replica.is_sole_voter() {
             // Without other voters no other member can have been elected.
             return Ok(result);
@@ -191,8 +192,8 @@ pub(crate) async fn renew(
     if let Some(renewal) = leases.renew_immediately(replica, id) {
         return Ok(Some(renewal));
     }
-    // The future is boxed, because otherwise each stream of renewals would have memory for it, and
-    // would move it.
+    // The future is boxed, because it would otherwise enlarge the future of each client's
+    // keep-alive stream, and would be moved with it.
     Box::pin(with_retries(replica, || renew_once(replica, leases, id))).await
 }
 
@@ -212,6 +213,7 @@ async fn renew_once(
     let response = control.call(Kind::LeaseRenew, &request).await;
     let response: LeaseRenewResponse = response.map_err(|_| NoAnswer)?;
 
+    // `leader` is false whenever that member could not answer as the primary lessor.
     if !response.leader {
         return Err(NoAnswer);
     }

@@ -1,6 +1,6 @@
 //! Decides whether a process without an identity, such as one with an empty data directory, is the
-//! member that a cluster calls with an offer. The service that answers offers asks before it
-//! considers a repair. This module does no I/O.
+//! member that a cluster calls with an offer. The repair service needs this decision for each
+//! offer, before it considers a repair. This module does no I/O.
 //!
 //! The cluster calls an address, which may belong to another machine by now. The flags alone cannot
 //! tell, because a member's flags are outdated as soon as its cluster has changed. So a process is
@@ -51,6 +51,7 @@ pub(crate) enum Adoption {
 
 /// Decides whether this process is the member to which `offer` is addressed.
 pub(crate) fn decide(flags: &Flags, statements: &Statements, offer: &OfferRequest) -> Adoption {
+    // This is true if the flags would found a cluster with the id of the calling cluster.
     let has_flags_of_caller = flags.founded_cluster == Some(offer.cluster_id);
 
     if let Some(listed) = find_other_name(flags, offer) {
@@ -74,7 +75,8 @@ pub(crate) fn decide(flags: &Flags, statements: &Statements, offer: &OfferReques
     }
 
     // A peer that has not responded yet may still say that this process belongs to another cluster,
-    // so it gets some time. That wait is skipped if the flags themselves are those of the caller.
+    // so it gets some time. That wait is skipped if the flags themselves lead to the id of the
+    // calling cluster.
     let has_responded = |url: &String| statements.by_url.contains_key(url);
     let is_any_silent = !flags.initial_peers.iter().all(has_responded);
     if is_any_silent && !has_flags_of_caller && statements.waited < SILENCE_TIMEOUT {

@@ -153,6 +153,8 @@ impl Sender {
         let Some(new_id) = MemberId::from_optional(response.new_id) else {
             return;
         };
+        // The member is replaced only if the new id has the checksum that marks the ids of repairs,
+        // the survey is still valid, and this member has found no obstacle.
         if !id::is_of_repair(new_id) || !is_unchanged() {
             return;
         }

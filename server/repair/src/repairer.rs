@@ -4,6 +4,10 @@
 //!
 //! A *placement* has the inodes of the member's directories. It changes when one of them is
 //! replaced, or when a volume is mounted there, so that another start may succeed.
+//!
+//! A repair can cure two causes. With `Cause::Files`, the member's files are damaged, rolled back
+//! or gone. With `Cause::Rejected`, the cluster does not accept the member's id or its flags, for
+//! example because it has removed that id.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -34,8 +38,9 @@ const FOUNDER_TIMEOUT: Duration = Duration::from_secs(4);
 /// A cluster that still lists this member's peer URLs calls within this time.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A member that could not start tries again after this time, as its supervisor would make it do
-/// without `--auto-repair`. The time is longer than `consent` waits for a late mount of
-/// `--wal-dir`.
+/// without `--auto-repair`. A member whose `--wal-dir` has no log gives no consent in the first 30
+/// seconds of its process, because the volume may still be mounted. This time is longer, or such a
+/// member would always restart before it can consent.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 pub struct Options {
@@ -93,6 +98,8 @@ impl Repairer {
         *self.service.phase.lock() = Phase::Running(node.clone());
 
         tokio::spawn(offers::run(node.clone(), self.service.peer_certificates));
+        // This task records whether authentication is enabled, for the time when the state is
+        // unreadable.
         tokio::spawn(auth_record::run(node.clone(), self.service.clone()));
 
         let cleanup = cleanup::run(node.clone(), self.service.clone(), self.start);
@@ -131,9 +138,9 @@ impl Repairer {
             never = self.serve_without_files(&serve) => match never {},
         };
 
-        // The leader has replaced this member, so its new files are prepared for the next process.
-        // If the cluster or this directory has run etcd, a fence is created, too. Without it, etcd
-        // would take the repaired directory for empty, and found a new cluster.
+        // The leader has replaced this member, so its new files are prepared (`stage`) for the next
+        // process. If the cluster or this directory has run etcd, a fence is created, too. Without
+        // it, etcd would take the repaired directory for empty, and found a new cluster.
         let applied = offer
             .history
             .as_ref()
@@ -170,7 +177,8 @@ impl Repairer {
 
         // An empty founder may be an emptied member. It first gives its former cluster time to
         // call. The service sets `caller` when such a call has come. The process then keeps waiting
-        // for its repair, and founds no cluster.
+        // for its repair, and founds no cluster. If no call has come in time (`is_new`), the wait
+        // ends without an outcome, and the member starts below.
         let is_new = |waited| waited > FOUNDER_TIMEOUT && service.caller.lock().is_none();
         if service.flags.founded_cluster.is_some()
             && was_blank
@@ -186,7 +194,8 @@ impl Repairer {
         let mut cause = cause_of(&ended);
         let mut old = OldMember::default();
         // A founder that was emptied and has accepted no write loses nothing by a repair, although
-        // its history is not that of its cluster.
+        // its history is not that of its cluster. A marker records this, because the files would
+        // otherwise show a difference, for which the member refuses the repair.
         match service.node() {
             Some(node) if is_unused_founder(&node) => {
                 node.replacer().record_without_writes()?;
@@ -194,6 +203,8 @@ impl Repairer {
             }
             Some(node) => {
                 old = describe(&node);
+                // The member's own state may show that a repair has replaced it. It then keeps
+                // waiting for an offer below, although its cluster rejects its old id.
                 if has_successor(&node, &service.flags.peer_urls) {
                     service.is_expected.store(true, Relaxed);
                 }
@@ -209,10 +220,12 @@ impl Repairer {
             return Ok(Outcome::Ended(ended));
         }
 
-        // The wait ends when the directories differ from this placement. After a failed start the
-        // placement from before it counts, because a volume can be mounted just after the failure.
-        // The exception is a start with an empty data directory, which creates the directories
-        // itself.
+        // The wait ends when the directories differ from this placement. There are two cases:
+        //
+        // - If the member has run, or has created its directories in an empty data directory, the
+        //   current placement counts.
+        // - After any other failed start, the placement from before that start counts, because a
+        //   volume can be mounted just after the failure.
         let placement = if has_started || was_blank {
             Placement::read(&service.location)
         } else {
@@ -223,8 +236,8 @@ impl Repairer {
         // knows the new id.
         let is_over = |waited| match cause {
             Cause::Rejected => waited > OFFER_TIMEOUT && !service.is_expected.load(Relaxed),
-            // A member that has run waits without a limit, because only this process may know that
-            // its files are gone.
+            // A member that has run waits without a limit. If its files are gone, a new process
+            // would find an empty directory, and might not know that the member has had data.
             Cause::Files if has_started => false,
             Cause::Files => waited > RETRY_INTERVAL && !service.has_consented.load(Relaxed),
         };
@@ -242,7 +255,7 @@ impl Repairer {
     }
 
     /// Answers offers on the peer port of a node whose files are gone, but that still serves
-    /// clients from what it has open. Its process may have the last copy of the data, so no error
+    /// clients from what it has open. That data would be lost with the process, so no error here
     /// ends it.
     async fn serve_without_files<T, F: Future<Output = T>>(
         &self,
@@ -260,7 +273,8 @@ impl Repairer {
         loop {
             let placement = Placement::read(&self.service.location);
             // This wait has no time limit. So it ends because the directories have changed, and
-            // these are then inspected at once, or because of a failure, usually that of the port.
+            // these are then inspected at once, or because of a failure. Any failure leads to a
+            // pause, and is logged as a failure of the port, which is the usual one.
             let waited = self.wait(old.clone(), placement, |_| false, serve);
             let has_other_files = matches!(waited.await, Ok(Some(Outcome::Restart)));
             if !has_other_files {
@@ -284,13 +298,16 @@ impl Repairer {
         serve: &impl Fn(Router) -> F,
     ) -> anyhow::Result<Option<Outcome<T>>> {
         let service = &self.service;
+        // The service answers no offer in the phase `Unknown`. That phase lasts during the
+        // inspection, and begins again after this wait, when `old` may no longer describe the
+        // files.
         *service.phase.lock() = Phase::Unknown;
         let old = self.inspect(old, placement).await?;
         let has_identity = old.ids.is_some();
         *service.phase.lock() = Phase::Stopped(old, placement);
 
-        // The port stays closed for a moment. If this member has led, its followers replace it
-        // sooner when the port refuses their connections.
+        // The port stays closed for a moment. If this member has led, its followers elect another
+        // leader sooner when the port refuses their connections.
         sleep(POLL_INTERVAL).await;
         let since = Instant::now();
         let watch = async {
@@ -299,8 +316,8 @@ impl Repairer {
                     tracing::info!("the data directory has other files now");
                     return Some(Outcome::Restart);
                 }
-                // Offers usually lead to a logged reason, so the lack of one shows that none
-                // arrive.
+                // After an offer, the service usually logs why the member waits or refuses. If it
+                // has logged nothing for a while (`is_silent`), probably no offer arrives.
                 if since.elapsed() > OFFER_TIMEOUT && service.is_silent() {
                     service.log_wait("no other member calls: they are down, lack --auto-repair, or do not list this member");
                 }
@@ -310,7 +327,7 @@ impl Repairer {
         };
 
         // A process without an identity also asks the peers in its flags which cluster it belongs
-        // to.
+        // to. If it is a founder, it answers the same question of these peers (`founder_route`).
         let mut routes = self.routes();
         let mut asked_peers: &[String] = &[];
         if !has_identity {
@@ -334,6 +351,8 @@ impl Repairer {
     /// Adds to `old` what the member's files still tell about it.
     async fn inspect(&self, mut old: OldMember, placement: Placement) -> anyhow::Result<OldMember> {
         let (identity, history) = self.service.with_directory(replacement::inspect).await?;
+        // The log is missing if the flags name a `--wal-dir`, but the placement has found no log
+        // there.
         let has_separate_log = self.service.location.log_directory.is_some();
         old.lacks_separate_log =
             identity.is_some() && has_separate_log && !placement.has_separate_log();
@@ -362,6 +381,8 @@ fn is_unused_founder(node: &Node) -> bool {
 }
 
 /// Returns whether a member has applied its own replacement, which gives its peer URLs to a new id.
+/// The id of a repair ends with a checksum, which tells it from that of a member which an
+/// administrator has added.
 fn has_successor(node: &Node, peer_urls: &[String]) -> bool {
     let own_id = node.header(0).member_id;
     let members = node.view().members();

@@ -57,7 +57,7 @@ pub(crate) struct Service {
     pub(crate) location: Location,
     pub(crate) flags: Flags,
     pub(crate) initial_peers: InitialPeers,
-    /// Whether each caller has a verified certificate.
+    /// Whether this member verifies the certificate of each sender of an offer.
     pub(crate) peer_certificates: PeerCertificates,
     started: Instant,
     /// The id with which the member returns after a repair.
@@ -263,8 +263,8 @@ impl Service {
     }
 
     /// Returns whether this offer is not settled, and a settled one has arrived within
-    /// `LEADER_TIMEOUT`. The caller then does not log the reason in this offer, because the
-    /// leader's reason says more. If this offer is settled, its time is recorded.
+    /// `LEADER_TIMEOUT`. The reason in this offer is then not logged, because the leader's reason
+    /// says more. If this offer is settled, its time is recorded.
     fn is_beside_leader(&self, offer: &OfferRequest) -> bool {
         let mut called = self.leader_called.lock();
         if offer.is_settled {

@@ -217,6 +217,7 @@ impl FrameClient {
                     inner.dialer.idle_timeout,
                 );
                 let connection = task.connection().clone();
+                // `true`: each frame on this connection shows that the member is active.
                 connection.set_metrics(inner.metrics.clone(), true);
                 inner.runtime.spawn(task.run());
                 inner.record_connection(Opener::Local);

@@ -3,7 +3,8 @@
 //!
 //! A new connection needs a name server, valid certificates and a file descriptor, and the fault
 //! that makes a leader fail may take these away, too. So the links are opened before an election
-//! needs them. The task sleeps as long as all links are open, or the member does not respond.
+//! needs them. The task sleeps while all links are open, and also while the other member does not
+//! respond.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +22,8 @@ use crate::peer_metrics::PeerMetrics;
 /// The first pause after an attempt. The pause doubles until all links are open.
 const MIN_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(3);
-/// Two members share their frame connections. So the member with the larger ID waits this long for
-/// the other one to open them.
+/// Two members share their frame connections. So the member with the larger ID waits this long,
+/// plus four round trips, for the other one to open them.
 const SECOND_MEMBER_DELAY: Duration = Duration::from_millis(250);
 /// The number of the attempt whose failure is logged. Earlier failures are usual when a member
 /// exits or gets a new address.
@@ -36,6 +37,8 @@ pub(super) struct Reconnector {
     pub(super) log: FrameClient,
     pub(super) calls: CallChannel,
     pub(super) bulk: CallChannel,
+    /// Besides the metrics, this tells whether the other member is active, and notifies this task
+    /// when it becomes active.
     pub(super) metrics: Arc<PeerMetrics>,
 }
 
@@ -63,8 +66,8 @@ impl Reconnector {
             }
 
             tokio::select! {
-                // The end of a frame connection needs no event of its own. It makes the member
-                // inactive, so the member's next response notifies `on_active`.
+                // The end of a frame connection wakes this task indirectly: the other member then
+                // counts as inactive, and its next response makes it active again.
                 () = self.metrics.on_active.notified() => {}
                 () = self.calls.wait_closed() => {}
                 () = self.bulk.wait_closed() => {}

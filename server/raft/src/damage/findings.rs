@@ -2,8 +2,12 @@
 //! module after the start. Every call may block on the disk.
 //!
 //! A finding is a place in the state or in the log that cannot be read. It ends when the place can
-//! be read again. The marker file does not keep the member from starting. It only tells the next
-//! start where to read, so no content of that file can cause a false alarm.
+//! be read again. The findings are stored in the file `DAMAGED`. Unlike other markers, it does not
+//! keep the member from starting. It only tells the next start where to read, so no content of that
+//! file can cause a false alarm.
+//!
+//! A *remedy* is a flush or a purge with which the member gets rid of a damaged file. The task that
+//! purges the log carries it out.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,8 +19,8 @@ use metastore_wal::ScrubPosition;
 
 use super::file_check::{FileCheck, Place, Remedy};
 
-/// The name of the marker file. It contains the number of a damaged segment of the log (u64,
-/// big-endian; 0 for none), followed by a damaged position in the engine, if there is one.
+/// The name of the file with the findings. It contains the number of a damaged segment of the log
+/// (u64, big-endian; 0 for none), followed by a damaged position in the engine, if there is one.
 const MARKER: &str = "DAMAGED";
 /// If the member has not replaced a damaged file in this time, it reports that it is corrupt and
 /// needs help.
@@ -56,14 +60,14 @@ pub(super) struct Findings {
     files: Arc<FileCheck>,
     /// There is at most one finding for the state, and one for the log.
     list: Vec<Finding>,
-    /// The content of the marker file, if it exists.
+    /// The content of the file `DAMAGED`, if it exists.
     marker: Option<Vec<u8>>,
     /// Whether further damage is likely, so that a scrub should begin now.
     pub(super) needs_scrub: bool,
 }
 
 impl Findings {
-    /// Reads the places again that the marker file names, and publishes those that are still
+    /// Reads the places again that the file `DAMAGED` names, and publishes those that are still
     /// corrupt.
     pub(super) fn load(files: Arc<FileCheck>) -> Self {
         let marker = metastore_files::read(files.state_directory.join(MARKER)).ok();
@@ -77,6 +81,7 @@ impl Findings {
         if let Some((segment, position)) = marker.as_deref().and_then(<[u8]>::split_first_chunk) {
             this.confirm(Place::State(position.to_vec()), STEP_BYTES);
             if let segment @ 1.. = u64::from_be_bytes(*segment) {
+                // The file names only the segment, so the read has no limit of bytes.
                 this.confirm(Place::Log(ScrubPosition::start_of(segment)), u64::MAX);
             }
             this.publish();
@@ -201,7 +206,7 @@ impl Findings {
         }
     }
 
-    /// Writes or deletes the marker file, if the findings have changed.
+    /// Writes or deletes the file `DAMAGED`, if the findings have changed.
     fn save(&mut self) -> io::Result<()> {
         let mut content = vec![0; 8];
         for finding in &self.list {

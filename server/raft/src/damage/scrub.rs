@@ -89,6 +89,8 @@ impl Scrub {
     fn step(mut self) -> Self {
         let corrupt_reads = std::mem::take(&mut *self.files.corrupt_reads.lock());
         for place in corrupt_reads {
+            // The place is only where the failed read began, so the repetition has no limit of
+            // bytes.
             self.findings.confirm(place, u64::MAX);
         }
 

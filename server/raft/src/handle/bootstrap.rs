@@ -35,6 +35,8 @@ pub(crate) async fn initialize_empty_member(
         return Ok(());
     }
 
+    // This member does not bootstrap in three cases: it has a log or a vote already, another member
+    // reports a running cluster, or its flags say that it joins one.
     if initialized || is_cluster_running(options).await? || options.joins {
         if !knows_members(replica) {
             runtime.spawn(poll_removal(replica.clone(), InitialPeers::new(options)));
@@ -97,6 +99,8 @@ async fn poll_removal(replica: Arc<Replica>, peers: InitialPeers) {
             return;
         }
         for (_, response) in peers.call_all().await {
+            // `confirms_removal` means that this member was removed, and that its vote no longer
+            // counts.
             if response.cluster_id == peers.cluster_id && confirms_removal(&response) {
                 replica.shared.set_removed();
                 return;

@@ -111,7 +111,8 @@ impl Replacer {
             let Some(hello) = response else {
                 continue;
             };
-            // Only the leader knows how much of the log a member has.
+            // A member without free disk space (`has_room`) cannot keep up. Only the leader also
+            // knows how much of the log a member has.
             if hello.has_room && (!leads || replica.has_caught_up(id)) {
                 survey.current.insert(id);
             }

@@ -231,8 +231,8 @@ async fn open_replica(
     })
 }
 
-/// Returns an error if an earlier run has recorded in a marker file that the member must not start
-/// again. `--force-new-cluster` deletes these files.
+/// Returns an error if an earlier run has left a marker, the file `COPY` or `OUTDATED`, which says
+/// that the member must not start again. `--force-new-cluster` deletes these files.
 fn check_markers(
     options: &Options,
     directory: &StateDirectory,

@@ -61,8 +61,8 @@ impl HistoryCheck {
         self.reports.lock().differs_from(id)
     }
 
-    /// Records in the marker file that this member's files have no write that a repair could lose.
-    /// This replaces any earlier marker. The member still cannot start with these files.
+    /// Records in the file `OUTDATED` that this member's files have no write that a repair could
+    /// lose. This overwrites any earlier marker. The member still cannot start with these files.
     pub(crate) fn record_without_writes(&self) -> std::io::Result<()> {
         let reason = "it has founded its cluster again, and has accepted no write";
         marker::save(&self.state_directory, Marker::LOST_EVERYTHING, reason)

@@ -41,6 +41,7 @@ pub(crate) fn find(one: &HistoryReport, other: &HistoryReport) -> Option<Differe
         return Some(Difference::Origin);
     }
 
+    // The report of an earlier version has no applied history, so only its origin is compared.
     let one = one.applied.as_ref()?;
     let other = other.applied.as_ref()?;
     if has_imported_alone(one, other) || has_imported_alone(other, one) {
@@ -91,7 +92,8 @@ pub(crate) fn last_applied(report: &HistoryReport) -> Option<LogId> {
 /// What a member has at the index of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// The member has that entry, or its report does not reach back so far.
+    /// The member has that entry, or its report cannot tell: it does not reach back so far, or
+    /// comes from an earlier version, which reports no history.
     NotMissing,
     /// The member has no entry there, or one of another term that a leader may still truncate.
     Missing,

@@ -12,7 +12,8 @@ pub struct KnownHistory {
     pub state: HistoryReport,
     /// The last entry that the log records as committed.
     pub committed: Option<LogId>,
-    /// Whether a marker file records that the member has committed entries apart from its cluster.
+    /// Whether the file `OUTDATED` records that the member has committed entries apart from its
+    /// cluster.
     pub is_diverged: bool,
     /// Whether this history is known to have left authentication enabled.
     pub is_auth_enabled: bool,

@@ -1,7 +1,10 @@
-//! The marker file that keeps a member from starting after another member has shown that it has
-//! lost data. Without the file, the member would run again whenever that other member is down.
+//! The file `OUTDATED`, a marker that keeps a member from starting after another member has shown
+//! that it has lost entries, or that the two have diverged. Without the file, the member would run
+//! again whenever that other member is down. The file is in the *state directory*, which is the
+//! folder of the member's engine.
 //!
-//! The first line of the file has the index of a lost entry, or is empty. The rest is the reason.
+//! The first line of the file has the index of a lost entry, or is empty if the member has
+//! diverged. The rest is the reason.
 
 use std::path::Path;
 use std::{fs, io};
@@ -17,13 +20,13 @@ const FILE: &str = "OUTDATED";
 pub(crate) enum Marker {
     /// The log lacks the entry at `index`, which the member has acknowledged.
     Lost { index: u64 },
-    /// The member has committed entries that its cluster lacks.
+    /// The member's cluster lacks entries that the member counts as committed.
     Diverged,
 }
 
 impl Marker {
     /// The marker of a founder that has started again with an empty directory, and has accepted no
-    /// write.
+    /// write. No log reaches this index, so `check` never finds that the lost entries are back.
     pub(crate) const LOST_EVERYTHING: Self = Self::Lost { index: u64::MAX };
 
     /// Returns what the marker proves about the member's data.
@@ -91,6 +94,7 @@ pub(crate) fn check(
 }
 
 /// Returns whether a state directory records that a log of this length lacks acknowledged entries.
+/// The tools that read a stopped member report that as a finding.
 pub fn has_lost_entries(directory: &Path, log_length: u64) -> bool {
     match read(directory) {
         Some(Marker::Lost { index }) => index >= log_length,
@@ -98,7 +102,9 @@ pub fn has_lost_entries(directory: &Path, log_length: u64) -> bool {
     }
 }
 
-/// Returns the marker of a state directory; none if the file does not exist or cannot be read.
+/// Returns the marker of a state directory; none if the file does not exist or cannot be read. This
+/// is for reading what is left of a stopped member, any of whose files may be damaged. A start uses
+/// `check` instead, which fails for an unreadable file.
 pub(crate) fn read(directory: &Path) -> Option<Marker> {
     match read_content(&directory.join(FILE)) {
         Ok(Some(content)) => Some(content.marker),
@@ -114,6 +120,8 @@ fn read_content(file: &Path) -> io::Result<Option<Content>> {
     };
 
     let (index, reason) = content.split_once('\n').unwrap_or_default();
+    // An empty or unreadable first line counts as `Diverged`, with which the member's data is taken
+    // for the only copy of a write.
     let marker = match index.parse() {
         Ok(index) => Marker::Lost { index },
         Err(_) => Marker::Diverged,

@@ -19,7 +19,8 @@ pub(crate) struct RestoreCheck {
     cleared: Mutex<ClearedMembers>,
 }
 
-/// The members that have said that they did not know this member before its restore.
+/// The members that have said that they did not know this member before its restore. This is
+/// unrelated to the clearing of a process by the search for a twin.
 #[derive(Default)]
 struct ClearedMembers {
     ids: BTreeSet<MemberId>,

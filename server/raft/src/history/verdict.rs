@@ -2,12 +2,25 @@
 //! this member must stop. Reports arrive with Hello messages, with vote requests, and with the
 //! first requests of a leader. This module does no I/O.
 //!
-//! Guarantees: if two quorums have different histories, at most one of them stops. It stops only
-//! for a leader in whose cluster all its started members have run, and further ones, too. A member
-//! has *started* if it has published its client URLs.
+//! Guarantees: if two quorums have different histories, at most one of them stops. A member of a
+//! quorum stops only if more members have started on the other side: all that have started on its
+//! own side, and at least one more. A member has *started* if it has published its client URLs.
 //!
 //! A candidate gets no vote if it lacks an entry that another member is known to have applied.
 //! Unless a member has lost data, such a candidate cannot win anyway.
+//!
+//! A `Difference` is a proof that two histories differ:
+//!
+//! - `Entries`: the members have committed different entries within the given number of entries.
+//! - `Term`: the sender still leads, although this member has committed entries of a later term.
+//! - `Leaders`: the members have had different leaders in one term.
+//! - `Members`: the sender is a stranger.
+//! - The other kinds mean different origins, imports from etcd, or checksums of the applied
+//!   entries.
+//!
+//! In a report, `members` and `started_members` are ids, but `voters` is only a count. `is_leader`
+//! says that the sender leads a quorum. `origin` is none if the sender has applied nothing, or runs
+//! the first release.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -53,7 +66,8 @@ pub(crate) enum Verdict {
     Outdated(Difference),
     /// This member stops: it has no leader, and the sender leads a quorum with another history.
     Diverged(Difference),
-    /// This member stops although it has a leader: the sender leads what its cluster has become.
+    /// This member stops although it has a leader: its quorum has gone back to older data of the
+    /// cluster that the sender leads.
     Superseded(Difference),
 }
 
@@ -70,7 +84,8 @@ pub(crate) struct PeerReports {
 struct Peer {
     report: HistoryReport,
     /// The `state_id` of this member when the report arrived. That id changes when a member
-    /// restarts or receives a snapshot.
+    /// restarts or receives a snapshot. Its data may then be different, so what was found before is
+    /// forgotten.
     local_state_id: u64,
     /// The last vote with which the sender was checked as a leader.
     vote: Option<Vote>,
@@ -115,20 +130,25 @@ impl PeerReports {
         // members restarts or receives a snapshot.
         let known = peer.difference.filter(|known| match known {
             // The sender may be a former leader of this history, which soon notices that it has no
-            // quorum. So this difference lasts only while the sender claims to lead. With a vote,
-            // `check_leader` below checks it again.
+            // quorum. So this difference lasts only while the sender claims to lead. If the caller
+            // has passed a `vote`, the difference is dropped here, because `check_leader` below
+            // looks for it again.
             Difference::Term(_) => report.is_leader && vote.is_none(),
-            // The report of an earlier version has no history, so it is judged by itself.
+            // Any other difference is kept, unless the sender now runs an earlier version, whose
+            // report has no `applied` history. Such a report is judged without what was remembered.
             _ => report.applied.is_some(),
         });
+
+        // The first of four sources counts: the comparison of the two reports, the remembered
+        // difference, the check of a leader (only with a `vote`), and the check by a sole voter.
         let found = difference::find(&local.report, &report)
             .or(known)
             .or_else(|| check_leader(local, vote?, &report))
             .or_else(|| check_sole_voter(local, id, &report));
 
-        // A member with a leader belongs to a working quorum, which yields only if the sender's
-        // cluster is a later stage of it. A member without a leader yields unless its own side can
-        // still become a quorum.
+        // A member with a leader belongs to a working quorum, which yields only if it has gone back
+        // to older data of the sender's cluster. A member without a leader yields unless its own
+        // side can still become a quorum.
         let must_yield = if local.has_leader {
             is_superseded(local, id, &report)
         } else {
@@ -187,8 +207,10 @@ impl PeerReports {
         candidate: &HistoryReport,
     ) -> Option<MemberId> {
         for (id, peer) in &self.peers {
-            // A founder that was rolled back is its only voter, and commits entries by itself.
-            // These prove nothing against a candidate with another history.
+            // A witness must be a member without any known difference to this one. A sole voter is
+            // also compared with the candidate: it may be a founder that was rolled back, and
+            // commits entries by itself. Those entries prove nothing against a candidate with
+            // another history.
             let is_fork =
                 peer.report.voters == 1 && difference::find(candidate, &peer.report).is_some();
             let has_same_history = local.report.members.contains(&id.get())
@@ -201,6 +223,7 @@ impl PeerReports {
             }
         }
 
+        // No other member is a witness, so the last committed entry of this member decides.
         if lacks(candidate, local.committed?) {
             return Some(local.id);
         }
@@ -250,7 +273,8 @@ fn check_sole_voter(local: &Local, id: MemberId, report: &HistoryReport) -> Opti
 }
 
 /// Returns whether the sender has data of this cluster, although this member is the only voter and
-/// has never added the sender.
+/// has never added the sender. That is known only after this member has replayed its log, which may
+/// still add the sender.
 fn is_stranger(local: &Local, id: MemberId, report: &HistoryReport) -> bool {
     let is_known = local.report.members.contains(&id.get()) || local.removed.contains(&id);
     local.voters == [local.id] && local.has_replayed && !is_known && report.origin.is_some()
@@ -264,7 +288,9 @@ fn is_outdated(local: &Local, id: MemberId, report: &HistoryReport, found: Diffe
             Difference::Entries(_) => true,
             // The sender may be a former leader that does not know yet that it was replaced.
             Difference::Term(_) => false,
-            // A learner can differ by its own fault, so the sender must know of other voters.
+            // The other differences do not show which side is wrong: the sender may be a learner of
+            // this member, and have the wrong data itself. So they are proof only if the sender's
+            // cluster has several voters, unlike the data of this member.
             _ => report.voters > 1,
         };
     local.voters == [local.id]
@@ -273,17 +299,19 @@ fn is_outdated(local: &Local, id: MemberId, report: &HistoryReport, found: Diffe
         && !is_separated(local, id, report)
 }
 
-/// Returns whether an administrator has separated this member from the sender, by a restore or by
-/// removing members.
+/// Returns whether an administrator has separated this member from the sender. Either this member
+/// was restored, and the sender's data is not from that restore. Or this member has removed the
+/// sender, or a member that the sender lists.
 fn is_separated(local: &Local, id: MemberId, report: &HistoryReport) -> bool {
     let members = report.members.iter().copied().map(MemberId::new);
     difference::is_restored_without(&local.report, report)
         || members.chain([id]).any(|id| local.removed.contains(&id))
 }
 
-/// Returns whether this member's quorum has only gone back to an earlier stage of the sender's
-/// cluster: all members that have started here have also run there, and further members have run
-/// there, too. The sender can never find the same about this member.
+/// Returns whether this member's quorum has only gone back to older data of the sender's cluster:
+/// all members that have started here have also run there, and further members have run there, too.
+/// The sender can never find the same about this member. A sender that is its only voter supersedes
+/// no quorum.
 fn is_superseded(local: &Local, id: MemberId, report: &HistoryReport) -> bool {
     let own = &local.report.started_members;
     let others = &report.started_members;
@@ -295,16 +323,22 @@ fn is_superseded(local: &Local, id: MemberId, report: &HistoryReport) -> bool {
         return false;
     }
 
-    // A second restore of the same file has the same origin as the first. Unlike an older copy, it
-    // shares no proposal with the sender.
+    // If an administrator has restored the sender's snapshot file a second time, the new cluster
+    // has the sender's origin, and looks like an older copy. It must not stop. Only a real copy has
+    // a proposal in common with the sender, because each proposal contains a random number.
     let is_restored = local.report.origin.is_some_and(|origin| origin != 0);
     !is_restored || has_common_proposal(&local.report, report)
 }
 
-/// Returns whether this member and the voters that the sender does not list are a quorum. Those
-/// voters may only be starting late. If this member stopped, they could not form the quorum that
-/// makes the sender stop instead.
+/// Returns whether this member and the voters that the sender does not list are a quorum.
+///
+/// The sender may lead founders that were emptied or rolled back, and that have forgotten the
+/// voters which were added later. Those voters may only be starting late. Together with this member
+/// they then form the quorum for which the sender stops. That could not happen if this member had
+/// stopped first.
 fn can_regain_quorum(local: &Local, report: &HistoryReport) -> bool {
+    // A sole voter waits for no other one. Nor does this member hold out against a sender that was
+    // restored, if its own data is not from that restore.
     if local.voters.len() < 2 || difference::is_restored_without(report, &local.report) {
         return false;
     }
@@ -317,14 +351,16 @@ fn has_common_proposal(one: &HistoryReport, other: &HistoryReport) -> bool {
     first_proposals(one).iter().any(|own| others.contains(own))
 }
 
+/// Returns the index and the checksum of the first proposal in each run of a report. A report has
+/// no checksums of the single proposals between a run's first and last one.
 fn first_proposals(report: &HistoryReport) -> Vec<Checkpoint> {
     let runs = report.applied.iter().flat_map(|history| &history.runs);
     runs.filter_map(|run| run.first_proposal).collect()
 }
 
 /// Returns whether the sender leads a quorum of a cluster that lists this member. A founder that
-/// has lost its data leads, too, but it is its only voter, so it does not count against another
-/// voter.
+/// has lost its data leads, too, but as its only voter. So a sole voter counts only if this member
+/// has no vote itself, as a learner has none.
 fn leads_this_cluster(local: &Local, report: &HistoryReport) -> bool {
     let is_quorum = report.voters > 1 || !local.voters.contains(&local.id);
     report.is_leader && is_quorum && report.members.contains(&local.id.get())

@@ -162,7 +162,9 @@ impl Elections {
             self.is_restart = false;
         }
 
-        // openraft lets no leader campaign, not even one without a quorum.
+        // A member campaigns if it lacks a leader or is the only voter, and if it is eligible,
+        // which means that it has a vote. openraft lets no leader campaign, not even one without a
+        // quorum.
         let can_campaign =
             !raft.is_leading() && (needs_leader || raft.is_sole_voter()) && raft.is_eligible();
         let situation = if can_campaign {
@@ -218,13 +220,19 @@ impl Elections {
     ) -> Phase {
         let raft = &observed.raft;
         let is_own = raft.vote.leader_id.voted_for == raft.member_id;
-        // A sole voter needs no other member, so it campaigns at once. The exception is a vote for
-        // itself that it has cast in this run, because that election is still in progress.
+        // There are four cases:
+        //
+        // - A sole voter needs no other member, so it campaigns at once. The exception is a vote
+        //   for itself that it has cast in this run, because that election is still in progress.
+        // - Without `early_election`, a restarted member first waits an election timeout for a
+        //   leader.
+        // - A vote that is not committed belongs to an election which no candidate has won yet, so
+        //   that election gets its time, unless the vote is from before a restart.
+        // - Otherwise the polls begin at once.
         if raft.is_sole_voter() && (self.is_restart || !is_own) {
             self.elect(now, observed, actions)
         } else if self.is_restart && !self.options.early_election {
             Phase::Waiting(start_end)
-        // The vote belongs to an election that no candidate has won yet, so that one gets its time.
         } else if !self.is_restart && !raft.vote.committed {
             Phase::Waiting(now + self.election_time(observed))
         } else {
@@ -233,7 +241,9 @@ impl Elections {
     }
 
     fn begin_pre_vote(&mut self, now: Instant, observed: &Observation) -> PreVote {
-        // A restored member must hear from the others before it changes its vote.
+        // With `--pre-vote=false` the agreement of a quorum is optional, so the polls get a
+        // deadline. A newly restored member gets none, because it must hear from the others before
+        // it changes its vote.
         let is_optional = !self.options.pre_vote && !observed.is_newly_restored;
         let voters = observed.raft.membership.voter_ids();
         let others = voters.filter(|id| *id != observed.raft.member_id);

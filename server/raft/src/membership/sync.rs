@@ -97,7 +97,8 @@ pub(crate) async fn sync_membership(replica: Arc<Replica>) {
 async fn take_step(replica: &Replica) {
     let term = replica.shared.leadership().term;
     // A new leader may not have applied all entries of its predecessors. Its outdated table of
-    // members could bring back members that were removed.
+    // members could bring back members that were removed. So it first applies everything that is
+    // committed. `read_index` returns none if no quorum confirms this member as the leader.
     let Some(index) = read_index(replica).await else {
         return;
     };
@@ -153,7 +154,8 @@ fn report(error: &RaftError<TypeConfig, ClientWriteError<TypeConfig>>) {
 }
 
 /// Records the length of the log, and publishes the length that it had `max_election_time` ago. A
-/// member that has all entries up to that length counts as caught up.
+/// member that has all entries up to that length counts as caught up. If that length is unknown, or
+/// this member does not lead, `u64::MAX` is published, which no member reaches.
 fn record_log_length(replica: &Replica, growth: &mut LogGrowth) {
     let earlier = match replica.log_length() {
         Some(length) => growth.record(Instant::now(), length, replica.timeouts.max_election_time),

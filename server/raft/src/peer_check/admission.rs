@@ -41,7 +41,8 @@ enum Answer {
     Stopping(u64),
     /// The process with this id has the member's id, but not the history of this member.
     OtherHistory(u64),
-    /// The process with this id runs as the member. A rejected sender gets its description.
+    /// The process with this id runs as the member. A rejected sender is told the URLs, the last
+    /// entry and the history of this original.
     Running(u64, Original),
 }
 
@@ -150,6 +151,7 @@ async fn decide(replica: &Replica, sender: Sender) -> Result<(), Status> {
             replica.admissions.register(sender.member, process);
             return Err(reject(replica, sender, &original));
         }
+        // No process answers at the URLs, but the holder may still answer over an open connection.
         Answer::Silent => {
             connected.as_mut().await;
             if let Some(original) = connected.take_output().flatten() {
@@ -160,9 +162,10 @@ async fn decide(replica: &Replica, sender: Sender) -> Result<(), Status> {
         Answer::Stopping(_) | Answer::OtherHistory(_) => {}
     }
 
-    // The sender becomes a stand-in, unless it was rejected before under the id of the only
-    // voter. A clone of that voter elects itself, so its later entries do not show that the
-    // member has moved.
+    // The sender becomes a stand-in, unless it was rejected before under the id of the only voter.
+    // A clone of that voter elects itself and adds entries, so it can look newer than the original
+    // although the member has not moved. It therefore stays rejected when the original falls
+    // silent.
     let is_only_voter = replica.membership().voter_ids().eq([sender.member]);
     if is_only_voter && replica.admissions.was_rejected(sender) {
         return Err(Status::unavailable(
@@ -186,7 +189,7 @@ async fn find_connected_rival(replica: &Replica, sender: Sender) -> Option<Origi
     }
 
     // The request has the kind `ReadIndex`, but only asks for the process id. Earlier versions know
-    // only its first field, and so answer with the process id 0.
+    // only the field `visible`, with which they answer at once, and with the process id 0.
     let request = ReadIndexRequest {
         visible: true,
         asks_process: true,
@@ -195,6 +198,7 @@ async fn find_connected_rival(replica: &Replica, sender: Sender) -> Option<Origi
     let call = tokio::time::timeout(ANSWER_TIMEOUT, control.call(Kind::ReadIndex, &request));
     let response: ReadIndexResponse = call.await.ok()?.ok()?;
 
+    // A holder with another history cannot act as the member, so it does not keep the sender out.
     let is_rival = response.process_id == holder && holder != sender.process;
     if !is_rival || replica.history.differs_from(sender.member) {
         return None;

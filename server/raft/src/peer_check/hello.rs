@@ -70,6 +70,7 @@ pub(crate) fn check_hello(replica: &Replica, id: MemberId, response: &HelloRespo
             );
             return replica.history.fail(reason, DataState::MayBeOnlyCopy);
         }
+        // Member `id` has not known this one before the restore, so this one may follow it.
         replica.history.restore.clear(id, response);
     }
 

@@ -251,6 +251,8 @@ pub(crate) fn check_report(
                  older copy: {}. {DIVERGED_ADVICE}",
                 fact(difference)
             );
+            // The marker is `Diverged`, because this member may have accepted writes on its older
+            // data.
             history.fail_permanently(reason, Marker::Diverged)
         }
         Verdict::Superseded(difference) => {
@@ -281,6 +283,8 @@ pub(crate) fn check_report(
 fn check_earlier_version(replica: &Replica, id: MemberId, origin: Option<u64>) -> Checked {
     if replica.has_always_been_alone() {
         let report = HistoryReport {
+            // A report without an origin would count as that of a member without data, so 0 is
+            // assumed.
             origin: origin.or(Some(0)),
             members: vec![id.get(), replica.shared.member_id.get()],
             ..HistoryReport::default()

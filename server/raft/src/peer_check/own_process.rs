@@ -95,7 +95,8 @@ pub(super) fn check_original(replica: &Replica, original: &Original) {
     };
 
     // A stopping process writes no marker, because the next process of this member may already use
-    // the directory.
+    // the directory. Nor is this process a copy if it has entries that the original lacks and may
+    // need (`is_copy`): the member has then moved here.
     if replica.is_stopping() || !is_copy(progress, original) {
         return;
     }

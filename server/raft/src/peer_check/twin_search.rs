@@ -135,6 +135,7 @@ impl TwinSearch {
             if self.is_registered_here().await {
                 return Search::Ended;
             }
+            // This stops the process for good, unless its log is newer than that of the twin.
             check_original(
                 &replica,
                 &Original {

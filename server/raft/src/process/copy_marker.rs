@@ -1,7 +1,7 @@
-//! The marker file that keeps a copy of a running member from starting again. The copy writes it
-//! into its state directory when it finds the original, and each start looks for it. Without the
-//! file, a copy that its supervisor restarts would take the place of the original as soon as the
-//! original is off for a moment.
+//! The file `COPY`, a marker that keeps a copy of a running member from starting again. The copy
+//! writes it into its state directory when it finds the original, and each start looks for it.
+//! Without the file, a copy that its supervisor restarts would take the place of the original as
+//! soon as the original is off for a moment.
 
 use std::path::Path;
 use std::{fs, io};

@@ -44,8 +44,9 @@ pub(crate) fn is_copy(own: Progress, original: &Original) -> bool {
 /// process has never had.
 pub(crate) fn find_lost_index(own: Progress, stand_in: &Process) -> Option<u64> {
     let synced = stand_in.synced?;
-    // The stand-in may be an earlier run with this very directory. Then the leader of a later term
-    // can have truncated its entries, so a later term proves nothing.
+    // Nothing is lost if this process reaches as far as the stand-in. A loss is also unproven if
+    // this process has voted in a later term: the stand-in may have been an earlier run with this
+    // very directory, whose entries the leader of that term has truncated.
     if own.term > synced.term || synced.index < own.end {
         return None;
     }

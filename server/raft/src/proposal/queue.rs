@@ -295,8 +295,9 @@ impl Queue {
         Ok(())
     }
 
-    /// Puts commands that were certainly not appended back at the front of the queue. The limits do
-    /// not apply to them again.
+    /// Puts commands that were certainly not appended back at the front of the queue. That is the
+    /// lane of the member's own commands, even for those of clients. The limits do not apply to
+    /// them again.
     pub(crate) fn put_back(&self, batch: Batch) {
         let cost = batch.cost / batch.commands.len().max(1) as u64;
         let mut queued = self.queued.lock();

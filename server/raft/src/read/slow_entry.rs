@@ -37,8 +37,8 @@ pub(crate) async fn wait_readable(replica: &Replica, index: u64) {
             return;
         }
 
-        // This case is rare. The future is boxed, because otherwise each stream of renewals would
-        // have memory for it.
+        // This case is rare. The future is boxed, because it would otherwise enlarge the future of
+        // each client's keep-alive stream.
         let is_readable = Box::pin(async {
             tokio::select! {
                 () = replica.shared.wait_applied(index) => true,
@@ -52,10 +52,14 @@ pub(crate) async fn wait_readable(replica: &Replica, index: u64) {
     }
 }
 
-/// Returns whether no client of another member can see more than the clients of this member, as of
-/// some time after `since`.
+/// Returns true if no client of another member can see more than the clients of this member, as of
+/// some time after `since`. False also means that this is unknown, or that no slow entry is being
+/// applied.
 async fn has_newest_visible_state(replica: &Replica, index: u64, since: Instant) -> bool {
     let mut comparison = replica.visible.comparison.lock().await;
+    // Concurrent reads share the last comparison. A positive result is valid only if it began after
+    // `since`, with the log up to `index`. A negative one only makes the read wait, so it is valid
+    // for `ASK_INTERVAL`.
     if let Some(last) = comparison.filter(|last| last.is_valid_for(index, since)) {
         return last.is_newest;
     }
@@ -85,8 +89,8 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
     let Some(slow_entry) = replica.visible.slow_entry() else {
         return false;
     };
-    // Before its last start this member may have shown more to its clients. There is no description
-    // until it has caught up with that.
+    // Before its last start this member may have shown more to its clients than it has applied now.
+    // `describe` returns none until it has caught up with that.
     if replica.visible.describe().is_none() {
         return false;
     }
@@ -100,6 +104,8 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
         return false;
     }
 
+    // While a member is added or removed, raft's membership and the table of members differ, so
+    // both count. A member that raft does not know yet cannot be asked, which makes the read wait.
     let mut peers: BTreeSet<MemberId> = membership.nodes().map(|(id, _)| *id).collect();
     for member in replica.shared.members().iter() {
         peers.insert(MemberId::new(member.id));
@@ -108,8 +114,9 @@ async fn compare_visible_states(replica: &Replica, membership: &StoredMembership
     let visible = join_all(peers.into_iter().map(|id| visible_state_of(replica, id))).await;
 
     let revision = replica.visible.store.revision();
-    // The clients of a member can see the entries below its `index`. They can see the keys of the
-    // slow entry earlier, which its revision shows.
+    // The clients of another member can see the entries below that member's `index`, which
+    // therefore must not be past the slow entry. They can also see the changed keys of the slow
+    // entry before `index` advances. The member's revision is then higher than that of this one.
     visible.into_iter().all(|state| {
         state.is_some_and(|state| state.index <= slow_entry && state.revision <= revision)
     })

@@ -73,7 +73,8 @@ impl FollowerCheck {
     }
 }
 
-/// Publishes whether the large proposals of this follower keep getting lost.
+/// Publishes whether the large proposals of this follower keep getting lost. The published value is
+/// the term in which they do, or 0 if they do not.
 pub(super) fn check_proposals(replica: &Replica) {
     let state = &replica.shared.replication;
     let term = replica.shared.leadership().term;

@@ -52,6 +52,9 @@ impl LeaderCheck {
         let blocked = self.followers.blocked();
         publish(replica, &blocked);
 
+        // Two faults count: entries do not reach the `blocked` followers, and the proposals of the
+        // `unheard` ones do not reach this leader. The leader stays if neither fault exists, or if
+        // a quorum remains without these followers and without those that do not answer.
         let unheard = replica
             .shared
             .replication

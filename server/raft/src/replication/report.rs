@@ -62,8 +62,8 @@ pub(super) async fn ask(replica: &Replica, id: MemberId, probed: &[MemberId]) ->
         limit += ping_timeout(replica, Ping::Large);
     }
 
-    // The query travels in a request of the kind `ReadIndex`. Earlier versions know only its first
-    // field, so they respond at once, and without a report.
+    // The query travels in a request of the kind `ReadIndex`. Earlier versions know only the field
+    // `visible`, with which they respond at once, and without a report.
     let request = ReadIndexRequest {
         visible: true,
         asks_process: false,

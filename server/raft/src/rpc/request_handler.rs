@@ -255,6 +255,8 @@ impl PeerRequestHandler {
     }
 
     async fn renew_lease(&self, request: peerpb::LeaseRenewRequest) -> peerpb::LeaseRenewResponse {
+        // If this member cannot answer as the primary lessor, the default response says that it
+        // does not lead, and the sender tries again.
         let Ok(renewal) = self.leases.renew_locally(&self.replica, request.id).await else {
             return peerpb::LeaseRenewResponse::default();
         };

@@ -33,6 +33,7 @@ pub struct EntryStream {
 impl EntryStream {
     pub(super) fn new(wal: Wal<LogEntry>, range: Range<u64>) -> Self {
         let first = wal.with_summary(wal::LogSummary::first_index);
+        // A log without entries has no first index. `u64::MAX` then makes the range empty.
         let remaining = range.start.max(first.unwrap_or(u64::MAX))..range.end;
         Self {
             wal,
