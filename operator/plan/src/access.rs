@@ -249,6 +249,7 @@ pub fn range(permission: &Permission) -> Option<KeyRange> {
     let key = bytes(&permission.key);
     let end = bytes(&permission.range_end);
     match &permission.prefix {
+        // An empty prefix covers all keys, from the smallest one, a zero byte, to the end.
         Some(prefix) if prefix.is_empty() => {
             Some((END_OF_KEY_SPACE.to_vec(), END_OF_KEY_SPACE.to_vec()))
         }
@@ -419,7 +420,7 @@ enum LoginCalls {
 ///
 /// The members can change a user's password, but they cannot add or remove one. So the user is
 /// recreated if it changes between a password and a certificate, and if the record does not tell
-/// how it authenticates.
+/// how it authenticates. An essential user is never recreated; at most its password is set.
 fn login_calls(
     name: &str,
     user: &User,

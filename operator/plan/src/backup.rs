@@ -224,8 +224,9 @@ fn container_condition(
         .filter(|result| !result.succeeded);
     let container_result = job.container_results.get(container).or(failed_fetch);
 
-    // The first value is the result of the container, and the second that of the whole Job, which
-    // is `None` until the Job has ended.
+    // The first value is the result of the container, which is `None` if no pod reports one. The
+    // second is that of the whole Job, which is `None` until the Job has ended. `pending_reason`
+    // says why a Job cannot start.
     let (status, reason, message) = match (container_result, &job.result) {
         (Some(result), _) if result.succeeded => {
             (Some(true), Reason::AsWanted, success_message.to_owned())

@@ -78,8 +78,10 @@ impl PodProblem {
 
 /// Returns the first known reason why members do not run or respond, with its message.
 pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)> {
-    // The pods of removed members and those with corrupt data are left out: the operator replaces
-    // them, and has other messages for them.
+    // Three kinds of pods are left out. A terminating pod is being deleted already. The operator
+    // replaces a pod with corrupt data and that of a removed member, and has other messages for
+    // them. A removal counts only if a quorum has reported it, because `was_removed` can only
+    // estimate it otherwise.
     let is_needed = |(ordinal, pod): &(&Ordinal, &Pod)| {
         let is_removed = observed.members.is_some() && was_removed(observed, **ordinal, pod);
         !pod.is_terminating && !pod.has_corrupt_data && !is_removed
@@ -108,7 +110,8 @@ pub(crate) fn first_cause(observed: &ObservedCluster) -> Option<(Reason, String)
 }
 
 /// Returns the text that precedes the message of a cause if the quorum is or may be lost. The
-/// remedy for the cause alone may then not bring the cluster back.
+/// remedy for the cause alone may then not bring the cluster back. The text is empty while a task
+/// of any kind is active. A loss that is only possible is mentioned only if a node is down.
 fn quorum_advice(observed: &ObservedCluster) -> &'static str {
     if observed.task.is_some() {
         ""
@@ -133,12 +136,17 @@ fn possibly_stranded(
     let PodProblem::Unschedulable(text) = problem else {
         return None;
     };
+    // A claim has a capacity of 0 until it is bound to a volume.
     let has_volume = observed.claims.get(&ordinal)?.capacity > 0;
     if !has_volume {
         return None;
     }
 
-    // After a restore or a recovery, the volume of a former member remains.
+    // `replace_command` is `None` if the ordinal has no member, or the cluster has at most one
+    // voter. After a restore or a recovery, the volume of a former member remains. If a quorum
+    // confirms that the ordinal has no member, the user can delete its claim and its pod
+    // (`delete_command`), and a new member joins on an empty volume. In the other cases no command
+    // is offered.
     let has_no_member = observed.members.is_some() && observed.member(ordinal).is_none();
     let command = match replace_command(observed, ordinal) {
         Some(command) => command,
@@ -154,11 +162,14 @@ fn possibly_stranded(
 }
 
 /// Returns the cause if the members' names cannot be resolved, because `clusterDomain` in the spec
-/// is not the domain of this Kubernetes.
+/// is not the domain of this Kubernetes. `actual_domain` is set only in that case.
 fn wrong_domain(observed: &ObservedCluster) -> Option<(Reason, String)> {
     let actual = observed.actual_domain.as_ref()?;
     let record = &observed.record;
 
+    // A cluster that is not bootstrapped can still take another domain. One that has never
+    // responded, and so has no ID in its record, can be created again. Any other has to keep its
+    // names, so the DNS server of this Kubernetes must resolve them again.
     let solution = if !record.is_bootstrapped() {
         format!("set `clusterDomain` to {actual}")
     } else if record.cluster_id.is_none() {
@@ -212,7 +223,9 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
 
     // Without a known cause, `Starting` is reported only if all pods are in fact starting or
     // serving. A cluster that has never responded has no ID in its record, and its lack of a quorum
-    // counts as starting, too.
+    // counts as starting, too. A plan has the reason `Starting` if it waits until all members are
+    // stable. If more than time is missing for that, it gets `OneAtATime`, whose sentence also
+    // allows for an unreachable member.
     let is_first_start = plan.reason == Reason::NoQuorum && observed.record.cluster_id.is_none();
     let may_be_starting = is_first_start || plan.reason == Reason::Starting;
     let reason = match first_cause(observed) {
@@ -227,12 +240,15 @@ pub(crate) fn with_cause(observed: &ObservedCluster, plan: Plan) -> Plan {
 /// Returns the reason to report if no step is due. That is not always `AsWanted`, because a fault
 /// may exist that no step can mend.
 fn idle_reason(observed: &ObservedCluster) -> Reason {
+    // `VolumeLeaving` is the reason for a terminating claim.
     if terminating_volume_message(observed).is_some() {
         return Reason::VolumeLeaving;
     }
     if serving_members(observed) == observed.voters().count() {
         return Reason::AsWanted;
     }
+    // All voters respond here, or the plan would not be idle, but some have no ready pod.
+    // `are_voters_starting` tells whether all those pods were created only recently.
     match first_cause(observed) {
         Some((reason, _)) => reason,
         None if are_voters_starting(observed) => Reason::Starting,
@@ -240,7 +256,9 @@ fn idle_reason(observed: &ObservedCluster) -> Reason {
     }
 }
 
-/// Returns whether time alone explains why not all members are stable.
+/// Returns whether time alone explains why not all members are stable: each pod has just been
+/// created, or serves. Unlike `are_voters_starting`, this also judges pods whose members do not
+/// respond, so it works without a quorum.
 fn are_members_starting(observed: &ObservedCluster) -> bool {
     let serves = |pod: &Pod| pod.failure.is_none() && pod.is_ready && observed.members.is_some();
     let mut pods = observed.pods.values();

@@ -21,6 +21,8 @@ pub(crate) fn transfer_leadership(
         .voters()
         .filter(|candidate| candidate.id != member.id && candidate.health == Health::Healthy);
     let is_surplus = |candidate: &Member| candidate.ordinal >= observed.desired_members();
+    // `false` sorts before `true`, and the best zone has the lowest rank. A node is leaving if it
+    // is cordoned or not ready.
     let best = candidates.min_by_key(|candidate| {
         (
             is_surplus(candidate),

@@ -38,8 +38,9 @@ fn next_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobChange>
         return change.or_else(|| in_place_change(observed, job));
     }
 
-    // The Job waits for a claim that was deleted because `storage` was corrected. The next claim is
-    // created together with the next Job.
+    // The Job cannot start (`pending_reason`), and waits for the first member's claim, which was
+    // deleted because `storage` was corrected. The next claim is created together with the next
+    // Job, so this Job is deleted.
     if job.pending_reason.is_some() && !observed.claims.contains_key(&0) {
         return Some(job.change(JobAction::Delete));
     }
@@ -75,6 +76,7 @@ fn in_place_change(observed: &ObservedCluster, job: &BackupJob) -> Option<JobCha
     if observed.seconds_since(job.created) < START_TIMEOUT_SECONDS {
         return None;
     }
+    // Only a Job that is known to be unable to start is aborted. One that works may take longer.
     let cause = job.pending_reason.clone()?;
     Some(job.change(JobAction::Abort { cause }))
 }

@@ -103,6 +103,7 @@ fn is_held_up_by_node(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -
     let has_just_returned = node
         .ready_since
         .is_some_and(|since| since > pod.created && observed.seconds_since(since) < deadline);
+    // The pod is pending, and the node of its local volume is cordoned.
     let is_drained = pod.node.is_none() && node.is_cordoned;
     node.not_ready_since.is_some() || has_just_returned || is_drained
 }
@@ -113,6 +114,8 @@ fn refused_members(observed: &ObservedCluster) -> impl Iterator<Item = (Ordinal,
     let last_members = &observed.record.members;
     refused_pods(observed).filter(move |(ordinal, _)| match &observed.members {
         Some(_) => observed.member(*ordinal).is_some(),
+        // Without a quorum the recorded members count. If none is recorded yet, as in a new
+        // cluster, every pod counts as that of a member.
         None => last_members.is_empty() || last_members.contains(ordinal),
     })
 }
@@ -133,11 +136,11 @@ fn depends_on_template(
 pub(crate) fn was_removed(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> bool {
     let last_members = &observed.record.members;
     let is_member = match (&observed.members, &pod.volume) {
-        // Without a quorum, the recorded members decide. If the operator is merely cut off from the
-        // others, a pod with data is not assumed to be a member, so that its failure is no evidence
-        // against a template.
         (Some(members), VolumeContent::Member(id)) => members.iter().any(|member| member.id == *id),
         (Some(_), _) => observed.member(ordinal).is_some(),
+        // Without a quorum, the recorded members decide. If none is recorded yet, every pod counts
+        // as a member. If the operator is merely cut off from the members, a pod with data is not
+        // assumed to be a member, so that its failure is no evidence against a template.
         (None, _) => {
             !is_operator_partitioned(observed)
                 && (last_members.is_empty() || last_members.contains(&ordinal))
@@ -167,6 +170,7 @@ pub enum TemplateSource {
 pub fn template_source(observed: &ObservedCluster) -> Option<TemplateSource> {
     let current = Some(&observed.set.as_ref()?.template);
     let rollout = &observed.record.rollout;
+    // `wanted` is the hash of the template that follows from the spec.
     if rollout.wanted.as_ref() == current {
         Some(TemplateSource::Spec)
     } else if rollout.template.as_ref() == current {
@@ -316,7 +320,7 @@ pub(crate) fn rejected_change(observed: &ObservedCluster) -> Option<&FailedTempl
 
 /// Returns whether the pod of this ordinal is the last one to be updated in a supervised rollout,
 /// and waits for the user's approval. The leader is always the last. Reverting a change needs no
-/// approval.
+/// approval, and neither does the restart of a pod that is not ready.
 pub(crate) fn awaits_approval(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let Some(set) = &observed.set else {
         return false;
@@ -402,9 +406,13 @@ pub(crate) fn changes_when_members_healthy(observed: &ObservedCluster, step: &St
             let ordinal = member.ordinal;
             is_stable_member(observed, member) || fails(&ordinal) || is_refused(ordinal)
         }),
-        // Without a quorum, the change waits while pods still run a former template: they may
-        // restore the quorum when they restart from the current one. It does not wait if the API
-        // server refuses the pods of the current template.
+        // Without a quorum, the template may change in three cases: the cluster is not bootstrapped
+        // yet; the change is needed, and no ready pod shows that the members serve after all; or
+        // the members need the template in order to replace expired certificates.
+        //
+        // The change is needed if a pod fails with the current template. But it waits while pods
+        // still run a former template: they may restore the quorum when they restart from the
+        // current one. It does not wait if the API server refuses the pods of the current template.
         None => {
             let all_run_current = outdated_pods(observed).next().is_none();
             let is_needed = (all_run_current && observed.pods.keys().any(fails))

@@ -117,7 +117,8 @@ pub(crate) fn needs_size_record(observed: &ObservedCluster, claim: &Claim) -> bo
 }
 
 /// Returns whether a claim requests more than the spec, and cannot be corrected by another
-/// expansion.
+/// expansion, because its volume has at least the size in the spec already. Only a size that came
+/// from an earlier spec counts, and not one that a user has given the claim.
 fn is_oversized(observed: &ObservedCluster, claim: &Claim) -> bool {
     let desired = desired_bytes(&observed.cluster);
     let follows_spec = has_former_size(observed, claim) || needs_size_record(observed, claim);
@@ -173,6 +174,8 @@ pub(crate) fn has_no_data(observed: &ObservedCluster, ordinal: Ordinal) -> bool 
                 claim.capacity == 0 || (cannot_mount && is_free)
             }
             VolumeContent::Copied(_) => false,
+            // The data of a member never counts as empty. A blank volume does only before the
+            // bootstrap, and while it is not assigned to its pod.
             VolumeContent::Blank(_) | VolumeContent::Member(_) => is_new && !pod.has_data(),
         },
     };
@@ -200,6 +203,8 @@ fn awaits_initial_data(observed: &ObservedCluster, claim: &Claim) -> bool {
         Some(RestoreProgress::MigrationPending) => !observed.cluster.switch_over,
         _ => false,
     };
+    // The operator creates the first claim with the annotation of its size (`recorded_size`), so a
+    // claim without it comes from elsewhere.
     starts_again
         && observed.set.is_none()
         && claim.recorded_size.is_some()

@@ -330,6 +330,8 @@ fn propose_objects(
     let monitoring = monitoring_objects(cluster, runbooks).into_iter();
     writes.extend(monitoring.filter(is_outdated).map(Write::ApplyIfKnown));
     if !objects.is_template_verified {
+        // `template_source` is `None` if the content of the current template is unknown, so that it
+        // cannot be written again.
         writes.extend(template_source(observed).map(Write::RestoreTemplate));
     }
     writes.extend(next_to_expand(observed).map(|(ordinal, claim)| {
@@ -381,6 +383,7 @@ fn respects_pause(observed: &ObservedCluster, objects: &ObservedObjects, write: 
 /// even if another object blocks their StatefulSet. A new cluster waits until its names are free.
 pub fn needs_certificates(observed: &ObservedCluster) -> bool {
     let mut conflicts = observed.conflicts.iter();
+    // An object that the API server has merely rejected takes no name away.
     let are_names_free =
         conflicts.all(|conflict| matches!(conflict.cause, ConflictCause::Rejected(_)));
     observed.record.is_bootstrapped() || are_names_free

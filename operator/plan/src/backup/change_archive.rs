@@ -101,6 +101,7 @@ pub fn succeeding_backup<'a>(
 ) -> Option<&'a ScheduledBackup> {
     let current = backups.iter().find(|backup| backup.name == name)?;
     let is_successor = |later: &&ScheduledBackup| {
+        // A later backup that has no archive at all (`Disabled`) takes over, too.
         let can_take_over = match (later.changes, current.changes) {
             (ChangeArchive::Running | ChangeArchive::Disabled, _) => true,
             (ChangeArchive::Pending { .. }, ChangeArchive::Pending { since }) => {
@@ -128,6 +129,8 @@ pub fn replacement_due_at(backups: &[ScheduledBackup]) -> Option<i64> {
         return None;
     }
 
+    // `None` means that no backup has succeeded yet. An interrupted archive (`Pending`) may still
+    // recover, so its replacement waits much longer than that of an archive that has ended.
     match newest(backups).map(|backup| backup.changes) {
         Some(ChangeArchive::Running) => None,
         Some(ChangeArchive::Ended | ChangeArchive::Disabled) => {
@@ -139,8 +142,9 @@ pub fn replacement_due_at(backups: &[ScheduledBackup]) -> Option<i64> {
 }
 
 /// Returns the value of [`ScheduledBackup::replacement`] for a backup that starts now because the
-/// archive cannot continue. If no earlier backup has succeeded, the new backup replaces nothing,
-/// and counts as a scheduled one.
+/// archive cannot continue. That is the number of consecutive replacements, including this one. If
+/// no earlier backup has succeeded, the new backup replaces nothing, and gets 0 like a scheduled
+/// one.
 pub fn next_replacement(backups: &[ScheduledBackup], now: i64) -> u32 {
     let Some(last) = last_finished_at(backups) else {
         return 0;

@@ -215,8 +215,9 @@ pub fn with_kept_backups(mut condition: ConditionUpdate, kept: &[KeptBackup]) ->
     condition
 }
 
-/// Returns the earliest time that the data of a backup can have. The data of a copy is older than
-/// the copy's object, so the time in the name of the original counts as well.
+/// Returns the earliest time that the data of a backup can have; `i64::MIN` if it is unknown. The
+/// data of a copy is older than the copy's object, so the time in the name of the original counts
+/// as well.
 fn earliest_time(backup: &MetaStoreBackup) -> i64 {
     let created = backup.metadata.creation_timestamp.as_ref();
     let created = created.map_or(i64::MIN, |time| time.0.as_second());
@@ -226,7 +227,8 @@ fn earliest_time(backup: &MetaStoreBackup) -> i64 {
     }
 }
 
-/// Returns the latest time that the data of a backup can have.
+/// Returns the latest time that the data of a backup can have; `i64::MAX` until the backup is
+/// complete.
 fn latest_time(backup: &MetaStoreBackup) -> i64 {
     let status = backup.status.as_ref();
     let completed = status.and_then(|status| status.completed_at.as_ref());

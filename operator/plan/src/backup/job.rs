@@ -88,11 +88,14 @@ impl BackupJob {
             return None;
         }
 
+        // A Job is stuck if it has not ended and none of its containers works, or if it has failed
+        // and its work is still needed.
         let is_stuck = match self.result {
             None => !self.is_working,
             Some(Err(_)) => after_failure == AfterFailure::Retry,
             Some(Ok(())) => false,
         };
+        // The desired settings are `None` if they are unknown, and then replace no Job.
         let has_former_settings =
             desired.settings.is_some() && desired.settings != self.inputs.settings;
         if desired.request != self.inputs.request || (is_stuck && has_former_settings) {

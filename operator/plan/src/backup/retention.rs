@@ -41,8 +41,8 @@ pub fn expired<'a>(
     outdated.chain(failed).collect()
 }
 
-/// Returns the backups that `retention` keeps by their number or by their period. The caller
-/// applies the limit of age. `successful` is sorted from newest to oldest.
+/// Returns the backups that `retention` keeps by their number or by their period. The limit of age
+/// is applied afterwards, in `expired`. `successful` is sorted from newest to oldest.
 ///
 /// Replacements, which a schedule takes outside its cron expression, do not displace scheduled
 /// backups. They are counted separately: up to the same number of them is retained, as far back as
@@ -58,6 +58,8 @@ fn retained<'a>(
         .copied()
         .partition(|backup| backup.replacement == 0);
 
+    // `oldest` is `None` while there are fewer than `count` scheduled backups. The age of a
+    // replacement does not matter then.
     let oldest = regular
         .get(count.saturating_sub(1))
         .map(|backup| backup.started_at);

@@ -67,6 +67,7 @@ impl BackupPhase {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScheduledBackup {
     pub name: String,
+    /// The time at which the backup's object was created.
     pub started_at: i64,
     /// Whether the backup has succeeded; `None` while it is running. See [`super::has_succeeded`].
     pub succeeded: Option<bool>,

@@ -8,7 +8,9 @@ use metastore_crd::{Destination, MetaStoreBackup, MetaStoreBackupSchedule};
 use super::has_succeeded;
 use super::managed::scheduled_time;
 
-/// Returns whether a backup, or a copy, is superseded by the current spec of its schedule.
+/// Returns whether a backup, or a copy, is superseded by the current spec of its schedule. A copy
+/// without a file is also superseded if the schedule requests no copies any more. A backup whose
+/// name the schedule has not made is never superseded.
 pub fn is_superseded(schedule: &MetaStoreBackupSchedule, backup: &MetaStoreBackup) -> bool {
     let spec = &schedule.spec;
     let destination: Option<&Destination> = match &backup.spec.copy_of {

@@ -88,6 +88,8 @@ fn new_host(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim) -> Opti
         && observed.record.members.contains(&ordinal)
         && (claim.created >= cluster.created || claim.has_used_by_annotation);
     let is_own = is_in_use(observed, ordinal) || is_hibernated_member;
+    // An existing annotation is never overwritten with the cluster's own host here, because it may
+    // be what shows that the volume is a copy.
     if claim.host.is_some() || !is_own {
         return None;
     }

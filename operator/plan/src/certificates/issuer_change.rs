@@ -42,8 +42,11 @@ pub(crate) fn next_step(observed: &ObservedCluster) -> Option<Step> {
     let is_prepared = change.is_prepared;
     let is_prepared_and_approved = is_prepared && change.is_approved;
     // `is_prepared` means that the Secrets for the next phase are complete, and that the members
-    // accept their certificates as far as they should. In the match, `return None` waits, whereas a
-    // next phase of `None` ends the change.
+    // accept their certificates as far as they should. `is_cancelled` means that the user stopped
+    // requesting the next issuer before the members presented its certificates.
+    //
+    // In the match, `return None` waits, whereas a next phase of `None` ends the change. No arm
+    // waits for the members to restart, because the rule `all_members_run_phase` does that.
     let phase = match change.phase {
         None if change.requested.is_some() && is_prepared => Some(IssuerPhase::TrustBoth),
         None => return None,
@@ -98,7 +101,8 @@ pub(crate) fn replace_expired(observed: &ObservedCluster) -> Option<Step> {
     }
 
     // A cancelled change ends. Any other one jumps to its last phase, in which members present and
-    // trust only certificates of the new issuer.
+    // trust only certificates of the new issuer. That needs a requested issuer whose Secrets are
+    // complete (`is_prepared`).
     if change.other.is_some() && change.is_cancelled() {
         Some(Step::ChangeIssuer { phase: None })
     } else if change.requested.is_some() && change.is_prepared {
@@ -128,5 +132,6 @@ pub(crate) fn all_members_run_phase(observed: &ObservedCluster, step: &Step) -> 
         _ => false,
     };
     let is_safe = is_step_back || (is_rolled_out(observed) && observed.is_stable());
+    // `is_secure` is false while TLS is disabled or still being enabled. No phase starts then.
     observed.cluster.is_secure() && (is_safe || replace_expired(observed).as_ref() == Some(step))
 }

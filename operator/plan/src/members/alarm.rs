@@ -14,7 +14,8 @@ use crate::{
 pub(crate) enum CorruptionVerdict<'a> {
     /// This member has to be replaced. The others form a quorum with equal data.
     Replace(&'a Member),
-    /// All members have equal data, and no suspected member is left.
+    /// A quorum has equal data, no member is known to differ from it, and the alarm names no
+    /// current member. Diverged members are not considered.
     Consistent,
     /// No quorum is known to have equal data.
     Undecided,
@@ -53,6 +54,7 @@ pub(crate) fn resolve_corruption(observed: &ObservedCluster) -> CorruptionVerdic
             .filter(|member| !has_diverged(member))
     };
 
+    // Two hashes can be compared only if both members have compacted to the same revision.
     let differs = |member: &&Member| {
         let hash = observed.maintenance.hashes.get(&member.id);
         hash.is_some_and(|actual| {
@@ -149,7 +151,8 @@ fn has_lost_data(observed: &ObservedCluster, member: &Member) -> bool {
     is_terminating || is_fenced || lost_members(observed).any(|lost| lost == ordinal)
 }
 
-/// Returns whether every reachable member has at least a tenth of its quota free again.
+/// Returns whether every reachable member has at least a tenth of its quota free again; false if no
+/// member has reported its size.
 pub(crate) fn has_quota_headroom(observed: &ObservedCluster) -> bool {
     let sizes = &observed.maintenance.database_sizes;
     !sizes.is_empty() && sizes.values().all(DatabaseSize::has_headroom)

@@ -60,6 +60,7 @@ pub(crate) fn keeps_intact_copy(observed: &ObservedCluster, step: &Step) -> bool
         Step::RemoveMember { member } => {
             observed.member_by_id(*member).map(|member| member.ordinal)
         }
+        // A volume that is known to be empty (`has_no_data`) can be deleted without a loss.
         Step::DeleteVolume { ordinal, .. } if !has_no_data(observed, *ordinal) => Some(*ordinal),
         // A member whose files are gone must not restart, because only its process still has the
         // deleted files.

@@ -67,7 +67,8 @@ fn keep_reason(stranded: Stranded<'_>) -> Option<KeepReason> {
 
     let is_healthy =
         |voter: &Member| voter.health == Health::Healthy || counts_despite_damage(stranded, voter);
-    // A misplaced member that only waits for its turn (`is_queued`) is not reported as lacking a
+    // `has_quorum_beside` tells whether the other voters that pass a test form a quorum. A
+    // misplaced member that only waits for its turn (`is_queued`) is not reported as lacking a
     // quorum. The stability of the others is checked below for it, too.
     if !stranded.is_queued() && !stranded.has_quorum_beside(is_healthy) {
         return Some(KeepReason::NoHealthyQuorum);
@@ -92,10 +93,10 @@ fn keep_reason(stranded: Stranded<'_>) -> Option<KeepReason> {
     None
 }
 
-/// Returns whether a damaged `voter` counts for the quorum beside the stranded member. It
-/// counts if the stranded member has no copy of the data left to lose, or has no vote. The
-/// damaged member is replaced only after the stranded one, so otherwise each would wait for the
-/// other. Another rule demands that one voter is intact.
+/// Returns whether a damaged `voter` counts for the quorum beside the stranded member. It counts if
+/// the stranded member has no copy of the data left to lose, or has no vote. The damaged member is
+/// replaced only after the stranded one, so otherwise each would wait for the other. The rule
+/// `keeps_intact_copy` still demands that one voter is intact.
 fn counts_despite_damage(stranded: Stranded<'_>, voter: &Member) -> bool {
     let is_lost = matches!(stranded.cause, Cause::NodeDeleted | Cause::PathMissing);
     let has_no_vote = stranded.member().is_none_or(|member| member.is_learner);
@@ -105,14 +106,15 @@ fn counts_despite_damage(stranded: Stranded<'_>, voter: &Member) -> bool {
 /// Returns whether it is this member's turn to be replaced.
 fn is_next(stranded: Stranded<'_>) -> bool {
     let observed = stranded.observed;
-    // A voter waits while another member is being replaced, because both must not count on the
-    // same free node or volume.
+    // A voter waits while another member is being replaced, because both must not count on the same
+    // free node or volume. A learner, or a member that is removed already, does not wait.
     let is_alone =
         stranded.member().is_none_or(|member| member.is_learner) || !is_replacing(observed);
 
     match stranded.cause {
         // Kubernetes deletes the pods of a deleted Node within a minute, unless its kubelet
-        // registers again.
+        // registers again. So the member waits until its pod there is gone
+        // (`is_volume_lost_with_node`).
         Cause::NodeDeleted => {
             // A hand-made volume is replaced with one of the existing free volumes, so its member
             // has to wait for other replacements. A provisioned volume need not.
@@ -120,6 +122,8 @@ fn is_next(stranded: Stranded<'_>) -> bool {
             let is_hand_made = claim.is_some_and(|claim| claim.is_hand_made);
             observed.is_volume_lost_with_node(stranded.ordinal) && (is_alone || !is_hand_made)
         }
+        // `Excluded` means that the node of the volume does not accept the pod, and `PathMissing`
+        // that the kubelet does not find the volume's path.
         Cause::NodeDown | Cause::Excluded | Cause::PathMissing => is_alone,
         Cause::Misplaced => {
             // The member still serves, and leaves only for the sake of a rollout. So the

@@ -21,6 +21,8 @@ pub(crate) fn unreachable_volume_message(
     observed: &ObservedCluster,
     ordinal: Ordinal,
 ) -> Option<String> {
+    // A volume that is not bound to a known node has no `node_of_volume`, and passes the check. A
+    // volume is out of reach if its node is deleted, or accepts no pods.
     let node = observed.node_of_volume(ordinal)?;
 
     if !observed.is_volume_out_of_reach(ordinal) || observed.is_volume_terminating(ordinal) {
@@ -65,6 +67,7 @@ fn unmounted_volume_message(observed: &ObservedCluster, ordinal: Ordinal) -> Opt
     // If the StatefulSet has no pods, none can show anything, and the check passes.
     let is_requested = observed.set.as_ref().is_some_and(|set| set.replicas > 0);
     let pod = observed.pods.get(&ordinal);
+    // A pod has mounted its volume if it has reported the content, or has found corrupt data there.
     let has_mounted = pod.is_some_and(|pod| {
         !pod.is_terminating && (pod.volume != VolumeContent::Unknown || pod.has_corrupt_data)
     });

@@ -34,7 +34,9 @@ pub(crate) fn leaves_halted_member(observed: &ObservedCluster, step: &Step) -> b
     }
 }
 
-/// Returns whether the pod with this ordinal waits before its member starts.
+/// Returns whether the pod with this ordinal waits before its member starts. Both the StatefulSet
+/// and an annotation of the pod (`pod.is_halted`) must name it. A pod that is ready nevertheless
+/// runs a version that cannot halt.
 fn is_halted(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     let set = observed.set.as_ref();
     let pod = observed.pods.get(&ordinal);

@@ -41,6 +41,7 @@ pub(crate) fn held_restart(observed: &ObservedCluster) -> Option<(Reason, String
             && may_be_repaired(observed, pod)
             && would_stay_pending(observed, *ordinal, pod)
     });
+    // If several restarts are held back, a pod with a fault of its own is reported first.
     let (ordinal, pod) = held.max_by_key(|(_, pod)| has_fault(pod))?;
 
     let name = observed.name_of(ordinal);
@@ -79,8 +80,8 @@ fn may_be_repaired(observed: &ObservedCluster, pod: &Pod) -> bool {
     let set = observed.set.as_ref();
     let keeps_template = set.is_some_and(|set| set.template == pod.template);
 
-    // The last case is that of expired certificates, which only a restart with the new template
-    // replaces.
+    // The last case is that of expired certificates: no member serves, and only a restart with the
+    // template of the next issuer replaces them.
     has_fault(pod) || !is_tested || keeps_template || starts_with_new_certificates(observed)
 }
 

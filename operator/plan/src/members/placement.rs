@@ -68,7 +68,8 @@ pub(crate) fn shortage(observed: &ObservedCluster, ordinal: Ordinal) -> Option<S
 }
 
 /// Returns the existing volumes from which the next claim of an ordinal has to get one; `None` if a
-/// provisioner creates its volume.
+/// provisioner is expected to create its volume. That is so if the current volume is not hand-made,
+/// or no hand-made volumes are known for the class of the next claim.
 fn free_volumes(observed: &ObservedCluster, ordinal: Ordinal) -> Option<&[FreeVolume]> {
     let claim = observed.claims.get(&ordinal)?;
     if !claim.is_hand_made {
@@ -121,7 +122,8 @@ pub(crate) fn unplaceable_message(observed: &ObservedCluster) -> Option<String> 
     Some(no_place_message(observed, ordinal))
 }
 
-/// Returns whether the next pod of an ordinal can run where its volume is.
+/// Returns whether the next pod of an ordinal can run where its volume is; true if the volume is
+/// not bound to one node.
 pub fn fits_node_of_volume(observed: &ObservedCluster, ordinal: Ordinal) -> bool {
     observed.node_of_volume(ordinal).is_none_or(|name| {
         Placement::new(observed, ordinal).is_none_or(|placement| placement.fits(name))
@@ -183,6 +185,7 @@ impl<'a> Placement<'a> {
         })
     }
 
+    /// Like `fits`, but an uncertain node is assumed to reject the pod.
     fn is_known_to_fit(&self, name: &str) -> bool {
         let node = self.nodes.by_name.get(name);
         node.is_some_and(|node| !node.is_uncertain) && self.fits(name)

@@ -15,7 +15,8 @@ use crate::{Claim, Damage, ObservedCluster, Ordinal, Pod, PodProblem, VolumeCont
 
 /// Returns the members whose data is lost. The volume of such a member is gone, or its pod has
 /// found unusable data, or its pod has found another empty volume than the one that is recorded for
-/// the member.
+/// the member. Data is unusable if the member crashes on it, or its files are gone. A member
+/// without a pod never counts as lost.
 pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let is_lost = move |ordinal: &Ordinal| {
         let Some(pod) = observed.pods.get(ordinal) else {
@@ -27,6 +28,8 @@ pub fn lost_members(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal>
         match &pod.volume {
             VolumeContent::Blank(volume) => {
                 let recorded = observed.record.volumes.get(ordinal);
+                // A blank volume has data if it has been assigned to the pod, whose member has then
+                // started on it.
                 !pod.has_data() && recorded.is_none_or(|identity| identity.volume != *volume)
             }
             VolumeContent::Unknown => has_no_volume(observed, *ordinal),
@@ -80,7 +83,8 @@ fn waits_for_other_cause(observed: &ObservedCluster, pod: &Pod) -> bool {
         || problem.is_some_and(PodProblem::is_unrelated_to_volume)
 }
 
-/// Returns members with data from which the cluster could be recovered.
+/// Returns members with data from which the cluster could be recovered: their pods show data that
+/// is neither corrupt nor damaged.
 pub(crate) fn with_data(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let has_data = move |ordinal: &Ordinal| {
         let pod = observed.pods.get(ordinal);

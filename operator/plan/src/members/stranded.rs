@@ -100,7 +100,9 @@ impl<'a> Stranded<'a> {
     }
 
     /// Returns the seconds after which the volume is given up; `None` if the volume is kept however
-    /// long the member stays stranded.
+    /// long the member stays stranded. It is kept if the member is exempt, if the other reachable
+    /// voters are no quorum, if a new member could not start (`shortage`), or if no delay applies
+    /// to the cause.
     pub(super) fn delay(self) -> Option<i64> {
         let observed = self.observed;
         let spec = &observed.cluster.spec;
@@ -128,6 +130,8 @@ impl<'a> Stranded<'a> {
         let in_spec = observed.cluster.spec.storage.replace_after_seconds;
         let in_spec = in_spec.map(i64::from);
         match self.cause {
+            // The volume of a deleted Node is given up even if the spec sets no delay. All other
+            // causes need a delay in the spec.
             Cause::NodeDeleted => Some(in_spec.unwrap_or(i64::MAX).min(DELETED_NODE_SECONDS)),
             // If other nodes can mount the volume, its data is not lost just because its path is
             // missing on one node.

@@ -44,14 +44,16 @@ pub struct IssuerChange {
     /// Whether the Secrets that the next phase needs are complete, and the members have been seen
     /// to accept the certificates of the other issuer, if the phase requires that.
     pub is_prepared: bool,
-    /// Whether the user has approved that members present certificates of the next issuer.
+    /// Whether the user has approved that members present certificates of the next issuer. In the
+    /// phase `RestoreClientCertificates` it is whether the user has approved the end of the
+    /// cancelled change.
     pub is_approved: bool,
 }
 
 impl IssuerChange {
     /// Separates the issuer that the user requests in `tls` from the current issuer, which the
     /// status records. Afterwards `tls` has the current issuer, and the result has the requested
-    /// one.
+    /// one. If the status records no issuer yet, the one in `tls` is the current one.
     pub fn read(tls: &mut Tls, record: Option<&IssuerStatus>) -> Self {
         let Some(record) = record else {
             return Self::default();

@@ -76,7 +76,8 @@ pub struct TlsObservation<'a> {
 
 impl TlsRollout {
     /// Returns the progress according to the schemes that the pod `template` accepts. `former` is
-    /// `Https` if all peer URLs were `https` before.
+    /// `Https` if all peer URLs were `https` before. Without a known template, or if the spec
+    /// requests no TLS, there is nothing to enable, and the result is `Complete`.
     pub fn of(
         spec: &MetaStoreClusterSpec,
         template: Option<AcceptedSchemes>,

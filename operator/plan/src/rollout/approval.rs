@@ -32,7 +32,8 @@ pub fn used_approvals(observed: &ObservedCluster) -> Vec<String> {
     let mut used = rollout.used_approvals.clone();
 
     // A change is pending if the StatefulSet has its template, or the spec requests it, and it is
-    // not the recorded template that all members ran last.
+    // not the recorded template that all members ran last. `wanted` is the template for the spec,
+    // which differs from `observed.template` while a change by a new operator version is deferred.
     let current = observed.set.as_ref().map(|set| &set.template);
     let templates = [current, Some(&observed.template), rollout.wanted.as_ref()];
     let mut pending = templates

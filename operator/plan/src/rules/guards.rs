@@ -33,7 +33,9 @@ pub(super) const HARMLESS_POD: Rule = Rule {
     reason: Reason::NodeUnreachable,
     allows: |observed, step| match step {
         Step::ForceDeletePod { ordinal, pod } => {
-            // `fenced` is the pod whose node a user has declared as shut down.
+            // `fenced` is the pod whose node a user has declared as shut down. `is_abandoned` means
+            // that the member is removed, and only this pod on a dead node keeps its claim from
+            // being deleted.
             observed.fenced.as_ref() == Some(pod) || is_abandoned(observed, *ordinal)
         }
         _ => false,
@@ -80,6 +82,7 @@ pub(super) const REQUESTED_REPLACEMENT: Rule = Rule {
 pub(super) const REPLACED_DATA: Rule = Rule {
     name: "copied volumes are taken over only after their data is replaced",
     reason: Reason::VolumeCopied,
+    // This is true from when the status records new data until the StatefulSet uses that data.
     allows: |observed, _| observed.is_on_replaced_data(),
 };
 pub(super) const STABLE_MEMBERS: Rule = Rule {

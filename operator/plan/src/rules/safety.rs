@@ -149,7 +149,8 @@ fn assigns_recorded_volume(observed: &ObservedCluster, step: &Step) -> bool {
     };
 
     // An initial member that was removed before it started must not bootstrap the cluster again
-    // while no other member runs.
+    // while no other member runs. So its ordinal must still be a member: according to a quorum, or
+    // else to the record. If no member is recorded yet, as in a new cluster, every ordinal counts.
     let last_members = &observed.record.members;
     let is_member = match &observed.members {
         Some(_) => observed.member(*ordinal).is_some(),
@@ -176,6 +177,7 @@ fn deletes_unused_volume_only(observed: &ObservedCluster, step: &Step) -> bool {
         return false;
     };
 
+    // `has_no_data` is true only for a claim that is known to be empty, which needs no quorum.
     if has_no_data(observed, *ordinal) {
         return true;
     }
@@ -217,6 +219,7 @@ fn removal_leaves_a_quorum(observed: &ObservedCluster, step: &Step) -> bool {
 
     let has_data = |voter: &Member| lost_members(observed).all(|lost| lost != voter.ordinal);
     let mut voters = observed.voters();
+    // Peers with terminating pods are left out only if the member to remove is a voter with data.
     let reachable = if voters.any(|voter| voter.id == *member && has_data(voter)) {
         reachable_peers(observed, Some(*member))
     } else {
@@ -290,10 +293,11 @@ fn restart_waits_for_peers(observed: &ObservedCluster, step: &Step) -> bool {
     observed.members.is_some() && can_tolerate_restart && are_others_stable
 }
 
-/// Returns whether the leader is about to be removed. The removal does not wait for unavailable
-/// members, so neither does the transfer of leadership. When scaling in, the highest ordinal is
-/// removed first and leadership moves to a lower one, so it never returns to a member that is
-/// removed.
+/// Returns whether the leader is about to be removed: by scaling in, by a task that replaces it, or
+/// because its data is inconsistent. The removal does not wait for unavailable members, so neither
+/// does the transfer of leadership. When scaling in, the highest ordinal is removed first and
+/// leadership must move to a lower one. Otherwise it could pass back and forth between two members
+/// that are both to be removed.
 fn is_leader_being_removed(observed: &ObservedCluster, leader: MemberId, next: MemberId) -> bool {
     let ordinal_of = |id| {
         let member = observed.voters().find(|voter| voter.id == id);
@@ -319,7 +323,8 @@ fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
     let Step::Scale { from, to } = step else {
         return false;
     };
-    // A restore, a copy and hibernation stop members on purpose.
+    // An in-place restore whose backup is known to be restorable, a copy and hibernation stop
+    // members on purpose.
     if *to == 0 && (is_data_being_replaced(observed) || is_copy(observed)) {
         return true;
     }
@@ -343,6 +348,8 @@ fn scale_in_keeps_members(observed: &ObservedCluster, step: &Step) -> bool {
 
 fn survivor_needs_quorum_loss(observed: &ObservedCluster, step: &Step) -> bool {
     match step {
+        // `recovery_blocker` finds an obstacle unless the quorum is lost for good, the survivor has
+        // intact data, and all pods can be stopped.
         Step::RecordSurvivor { survivor, .. } => recovery_blocker(observed, *survivor).is_none(),
         _ => false,
     }

@@ -69,6 +69,8 @@ fn free_quota(observed: &ObservedCluster, alarms: Vec<Alarm>) -> Vec<Plan> {
     let maintenance = &observed.maintenance;
     let reason = Reason::NoSpace;
 
+    // There is headroom if every reachable member has a tenth of its quota free.
+    // `max_compact_revision` is `None` if `autoCompaction` allows no compaction now.
     if !has_quota_headroom(observed) {
         let Some(revision) = revision_retention::max_compact_revision(observed) else {
             return Vec::new();

@@ -47,6 +47,8 @@ pub(super) fn respect_pause(observed: &ObservedCluster) -> Vec<Plan> {
             plans.push(Plan::wait(Reason::Hibernated));
             plans
         }
+        // A hibernated cluster without a StatefulSet is not held up here. `create_stateful_set`
+        // gives it one without pods.
         _ => Vec::new(),
     }
 }
@@ -75,6 +77,7 @@ pub(super) fn create_stateful_set(observed: &ObservedCluster) -> Vec<Plan> {
     let existing = observed.record.required_pods().max(orphaned);
 
     let spec = &observed.cluster.spec;
+    // A pause goes before hibernation, so a paused cluster keeps its pods.
     let replicas = if spec.hibernated && !spec.paused {
         0
     } else if existing == 0 {
@@ -110,6 +113,8 @@ pub(super) fn bootstrap_cluster(observed: &ObservedCluster) -> Vec<Plan> {
             _ => None,
         })
         .collect();
+    // The volumes are proposed even if others are recorded already. A safety rule then rejects the
+    // step, because a cluster is bootstrapped only once.
     let is_complete =
         i32::try_from(blank.len()) == Ok(replicas) && !are_volumes_recorded(observed, &blank);
 
@@ -199,6 +204,7 @@ pub(super) fn assign_volumes(observed: &ObservedCluster) -> Vec<Plan> {
 /// Returns how the member of an ordinal starts on its recorded volume; `None` if it cannot start
 /// yet.
 fn start_mode(observed: &ObservedCluster, ordinal: Ordinal) -> Option<StartMode> {
+    // `initial_members` is the number of founders, and is set only for a founder's volume.
     match observed.record.volumes.get(&ordinal)?.initial_members {
         Some(initial_members) => Some(StartMode::NewCluster(initial_members)),
         None if observed.member(ordinal).is_some() => {

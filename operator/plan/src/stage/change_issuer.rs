@@ -23,6 +23,8 @@ pub(super) fn replace_certificates_while_stopped(observed: &ObservedCluster) -> 
         plans.push(Plan::new(step, Reason::ChangingIssuer));
     }
 
+    // Once the step above is recorded, the members need the template with the new certificates. The
+    // stage that usually sets a template does not run for a hibernated cluster, so it is set here.
     let set = observed.set.as_ref();
     let is_outdated = set.is_some_and(|set| set.template != observed.template);
     if is_outdated && starts_with_new_certificates(observed) {

@@ -15,6 +15,7 @@ pub(super) fn update_claim_template(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     }
 
+    // `can_recreate_stateful_set` is false during a rollout, which the recreation must not disturb.
     let is_unused = !observed.record.is_bootstrapped() && observed.pods.is_empty();
     if is_unused || (observed.is_stable() && can_recreate_stateful_set(observed, set)) {
         return vec![Plan::new(Step::OrphanPods, Reason::Updating)];

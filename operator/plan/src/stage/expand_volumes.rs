@@ -47,6 +47,7 @@ pub(super) fn can_recreate_stateful_set(
 pub(super) fn expand_volumes(observed: &ObservedCluster) -> Vec<Plan> {
     let plan = |step| vec![Plan::new(step, Reason::GrowingVolumes)];
     match next(observed) {
+        // `next_to_expand` is set as long as the size that this claim requests has to change.
         Some(Expansion::Volume(ordinal, claim)) if next_to_expand(observed).is_some() => {
             let claim = claim.uid.clone();
             plan(Step::ExpandVolume { ordinal, claim })
@@ -85,6 +86,8 @@ fn restart_to_resize(observed: &ObservedCluster, ordinal: Ordinal, claim: &Claim
     if pod.is_terminating || pod.created > since {
         return Vec::new();
     }
+    // As in a rollout, the restart waits if it needs the user's approval, or if it would interrupt
+    // a cluster whose spec forbids that.
     if awaits_approval(observed, ordinal) || forbids_interruption(observed, pod) {
         return Vec::new();
     }

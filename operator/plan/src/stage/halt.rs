@@ -41,7 +41,9 @@ pub(super) fn halt_member(observed: &ObservedCluster) -> Vec<Plan> {
 }
 
 /// Returns whether a pod has to restart, because it was created without the halt although the
-/// template names it, or still waits although the template no longer does.
+/// template names it, or still waits although the template no longer does. `pod.is_halted` tells
+/// only that the pod was created with the halt. If it is ready nevertheless, it does not wait, and
+/// needs no restart.
 fn has_wrong_halt_state(set: &StatefulSetState, ordinal: Ordinal, pod: &Pod) -> bool {
     if set.halted == Some(ordinal) {
         !pod.is_halted

@@ -16,6 +16,7 @@ pub(super) fn transfer_leadership_to_preferred_zone(observed: &ObservedCluster) 
         return Vec::new();
     };
 
+    // A lower rank is a better zone. A node is leaving if it is cordoned or not ready.
     let is_better = |member: &&Member| {
         !is_on_leaving_node(observed, member)
             && leader_zone_rank(observed, member) < leader_zone_rank(observed, leader)

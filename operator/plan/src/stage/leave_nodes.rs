@@ -15,6 +15,9 @@ const REASON: Reason = Reason::MovingMembers;
 
 /// Gives up stranded members and their volumes, the leader last.
 pub(super) fn replace_stranded_members(observed: &ObservedCluster) -> Vec<Plan> {
+    // `can_leave` is true when the member's countdown has ended, it is the member's turn, and
+    // nothing else keeps its volume. Members that scaling in removes anyway, and a halted one, are
+    // left alone.
     let mut leaving: Vec<_> = stranded_members(observed)
         .filter(|stranded| stranded.ordinal < observed.desired_members() && can_leave(*stranded))
         .filter(|stranded| observed.cluster.spec.halted_member != Some(stranded.ordinal))
@@ -56,6 +59,8 @@ pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     }
 
+    // A pod on a volume that no member has ever used (`is_blank`) cannot vote, even if its ordinal
+    // is recorded as a member.
     let is_member = |ordinal: &Ordinal| {
         observed.record.members.contains(ordinal)
             && !observed.pods.get(ordinal).is_some_and(is_blank)
@@ -76,7 +81,8 @@ pub(super) fn make_room_for_members(observed: &ObservedCluster) -> Vec<Plan> {
     plans
 }
 
-/// Transfers leadership from a node that is about to be drained.
+/// Transfers leadership from a node that is about to be drained, because it is cordoned or not
+/// ready. The next leader is a stable voter on a node that stays, in the best zone.
 pub(super) fn transfer_from_cordoned_node(observed: &ObservedCluster) -> Vec<Plan> {
     let leader = observed
         .voters()

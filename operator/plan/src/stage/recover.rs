@@ -40,6 +40,7 @@ pub(super) fn recover_quorum(observed: &ObservedCluster) -> Vec<Plan> {
         (Some(pod), None) => vec![plan(Step::DeleteIsolationPod {
             pod: pod.uid.clone(),
         })],
+        // If a survivor is recorded, it is the only member by now, and step 4 follows.
         (None, None) => match observed.record.survivor {
             Some(survivor) => restore_pods(observed, survivor)
                 .map(plan)
@@ -94,11 +95,13 @@ fn stop_all_pods(observed: &ObservedCluster) -> Option<Step> {
 /// volume must not take the only place.
 fn restore_pods(observed: &ObservedCluster, survivor: Ordinal) -> Option<Step> {
     let set = observed.set.as_ref()?;
+    // The StatefulSet has no pod for the survivor yet.
     if set.replicas <= survivor {
         return Some(Step::StartSurvivor { survivor });
     }
 
     let pod = observed.pods.get(&survivor)?;
+    // A pod that has reported the content of its volume has run, so it has a node.
     let has_node = pod.node.is_some() || pod.volume != VolumeContent::Unknown;
     let to = observed.desired_members().max(survivor + 1);
     if has_node && (set.first > 0 || set.replicas < to) {

@@ -41,6 +41,8 @@ pub(super) fn replace_lost_members(observed: &ObservedCluster) -> Vec<Plan> {
 /// the ordinal has one.
 fn add_replacement(observed: &ObservedCluster, ordinal: Ordinal, pod: &Pod) -> Vec<Plan> {
     let member = observed.member(ordinal);
+    // A damaged member keeps running. `can_replace_damaged` tells whether it is its turn, and the
+    // leader is intact.
     if let Some(member) = member
         && (has_lost_its_data(observed, member, pod) || can_replace_damaged(observed, member))
     {
@@ -160,7 +162,7 @@ fn is_volume_recorded(observed: &ObservedCluster, ordinal: Ordinal, volume: &str
     recorded.is_some_and(|identity| identity.volume == volume && may_start(identity))
 }
 
-/// Promotes learners as soon as the rules allow it.
+/// Promotes learners as soon as the rules allow it, except those that scaling in removes.
 pub(super) fn promote_learners(observed: &ObservedCluster) -> Vec<Plan> {
     let learners = observed
         .known_members()

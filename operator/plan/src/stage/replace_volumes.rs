@@ -53,6 +53,8 @@ fn recreate_for_empty_claims(observed: &ObservedCluster, set: &StatefulSetState)
     let has_run = observed.record.rollout.template.is_some();
     let can_recreate = !has_run || can_recreate_stateful_set(observed, set);
 
+    // `too_small_message` is set if the spec has reduced the size so far that the data would not
+    // fit. Such a size is never applied.
     if is_needed && can_recreate && too_small_message(observed).is_none() {
         return vec![Plan::new(Step::OrphanPods, REASON)];
     }
@@ -69,6 +71,9 @@ pub(super) fn replace_volumes(observed: &ObservedCluster) -> Vec<Plan> {
         return Vec::new();
     }
 
+    // The StatefulSet is recreated first in three cases: volumes have to move to another class and
+    // its claim template lacks the annotation, the template has another class than the spec, or it
+    // is larger. That waits as long as a rollout is in progress.
     let lacks_annotations = !set.records_class && volumes_of_other_class(observed).next().is_some();
     if lacks_annotations
         || !matches_class(observed, set.class.as_ref(), set.records_class)
@@ -81,7 +86,8 @@ pub(super) fn replace_volumes(observed: &ObservedCluster) -> Vec<Plan> {
     }
 
     // A replaced member that has not joined yet is not in the list of members, so all members would
-    // count as stable without it.
+    // count as stable without it. The only member of a cluster is never removed, because no other
+    // one has its data.
     let has_all_members =
         i32::try_from(observed.voters().count()) == Ok(observed.desired_members());
     if !has_all_members || observed.desired_members() <= 1 {
@@ -89,6 +95,7 @@ pub(super) fn replace_volumes(observed: &ObservedCluster) -> Vec<Plan> {
     }
 
     let members = volumes_to_replace(observed).filter_map(|(ordinal, _)| observed.member(ordinal));
+    // A member keeps its volume if its successor would find no node or no volume.
     let members = members.filter(|member| can_replace_volume(observed, member.ordinal));
     match members.min_by_key(|member: &&Member| (member.is_leader, member.ordinal)) {
         Some(member) => remove(observed, member, REASON),

@@ -32,6 +32,8 @@ pub(super) fn restore_initial_data(observed: &ObservedCluster) -> Vec<Plan> {
         return vec![wait_for_termination(observed, Reason::FormerEnding)];
     }
 
+    // The step `Restore` creates the claim of the first member, the ordinal 0, and the Job. A
+    // terminating claim of that name must be gone first.
     let start = |reason| {
         if observed.is_volume_terminating(0) {
             Plan::wait(Reason::VolumeLeaving)

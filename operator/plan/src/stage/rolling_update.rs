@@ -59,6 +59,9 @@ pub(super) fn roll_out(observed: &ObservedCluster) -> Vec<Plan> {
         // The pod of a removed member is not restarted. Its volume is about to be deleted, and a
         // new pod might not reach that volume.
         let is_removed = observed.members.is_some() && was_removed(observed, ordinal, pod);
+        // A restart waits if it is the last one of a supervised rollout and not approved yet, if it
+        // would interrupt a cluster whose spec forbids that, or if the next pod could not return to
+        // its volume.
         let must_wait = awaits_approval(observed, ordinal)
             || forbids_interruption(observed, pod)
             || is_misplaced(observed, ordinal);

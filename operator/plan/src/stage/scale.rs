@@ -76,6 +76,9 @@ pub(super) fn scale_out(observed: &ObservedCluster) -> Vec<Plan> {
     // have its data, so it is deleted. Whether its volume is retained depends on the storage class.
     // A safety rule rejects the deletion if a member still uses the claim, and the pod is then
     // added with it.
+    //
+    // If that member's claim has a copied volume, another rule rejects the pod as well. No deletion
+    // is proposed then, so the plan reports the copied volume as the reason to wait.
     let mut plans = Vec::new();
     let is_copied = copied_volumes(observed).any(|(ordinal, _)| ordinal == next);
     if !is_copied || observed.member(next).is_none() {

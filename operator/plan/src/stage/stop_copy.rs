@@ -17,7 +17,8 @@ pub(super) fn stop_copy(observed: &ObservedCluster) -> Vec<Plan> {
         return vec![wait];
     }
 
-    // A task has replaced the data, so the cluster can take the volumes over as its own.
+    // A task has replaced the data, so the cluster can take the volumes over as its own. That
+    // happens when no pod is left, in which case `stop_pods` is `None`.
     if observed.is_on_replaced_data() && copied_volumes(observed).next().is_some() {
         let detach = || Plan::new(Step::DetachVolumes, Reason::Detaching);
         let next = stop_pods(observed, Reason::Detaching).unwrap_or_else(detach);

@@ -330,8 +330,8 @@ fn quorum_lost(observed: &ObservedCluster) -> ConditionUpdate {
 }
 
 /// Returns the condition `QuorumLost` while the operator cannot know whether some volumes will
-/// return. Deleting a claim deletes its data, so the message must not suggest that for data that
-/// may be the last copy.
+/// return. Deleting a claim deletes its data, which may exist nowhere else. So the message suggests
+/// that only if another member is known to have data.
 fn possible_quorum_loss(observed: &ObservedCluster) -> ConditionUpdate {
     let unknown: Vec<_> = members_with_unknown_volume(observed).collect();
     let names = observed.names_of(unknown.iter().copied());

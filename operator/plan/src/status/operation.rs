@@ -23,6 +23,7 @@ pub fn current_operation(
     if !is_in_progress(observed, plan) {
         return None;
     }
+    // A wait starts no operation. It only continues the former one, if there is one.
     if plan.step == Step::NoOp {
         return former.cloned();
     }
@@ -96,6 +97,7 @@ pub(crate) fn is_in_progress(observed: &ObservedCluster, plan: &Plan) -> bool {
         | Reason::PodNotStarted
         | Reason::OutOfMemory
         | Reason::MemberCrashing => observed.record.had_operation && resolves_itself(),
+        // `will_leave` means that the stranded member will be replaced without a user.
         Reason::NodeDown | Reason::VolumeStranded => stranded_members(observed).any(will_leave),
         Reason::DataUnreadable => observed.record.had_operation && resolves_itself(),
         // A single member stays on such a volume until a user acts.

@@ -106,7 +106,9 @@ impl Readiness {
     /// Returns the readiness of a backup. `status` must already contain all its other conditions.
     pub fn of_backup(status: &BackupStatus) -> Self {
         let succeeded = has_succeeded(Some(status));
-        // A backup without a comparable hash is complete, although `Verified` is unknown.
+        // The message is that of the first of `Succeeded` and `Verified` that is not true, or else
+        // of the last one. The progress does not follow that condition: a backup without a
+        // comparable hash is complete, although `Verified` is unknown.
         let unfulfilled = file_conditions(status).find(|condition| condition.status != "True");
         let last = unfulfilled.or(file_conditions(status).last());
 

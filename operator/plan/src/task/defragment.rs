@@ -32,6 +32,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &Defragmen
     }
 
     let steps = defragment_one(observed, is_pending, Reason::Requested);
+    // `defragment_one` proposes nothing until all members are stable.
     if steps.is_empty() {
         return State::waiting(observed);
     }

@@ -22,6 +22,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task) -> State {
     // The recorded incarnation is less than that of the task until the new data is recorded, and
     // equal afterwards.
     match observed.record.incarnation.cmp(&incarnation) {
+        // `wrong_domain_message` is set for a copy whose spec still has the DNS domain of the
+        // original, although this Kubernetes has another one. The user has to correct that first.
         Ordering::Less => match wrong_domain_message(observed) {
             Some(message) => State::rejected(message),
             None if is_copy(observed) => {
@@ -65,11 +67,14 @@ fn replace_identity(observed: &ObservedCluster, incarnation: i64) -> State {
         ));
     }
 
+    // `stop_pods` is `None` once no pod is left.
     if let Some(step) = stop_pods(observed, Reason::Detaching) {
         return in_progress("members are being stopped", vec![step]);
     }
 
     let job = observed.in_place_restore.as_ref();
+    // `None` means that the Job does not exist yet, and `Done` has the ID of the volume that it has
+    // written.
     let plan = match job.map(|job| &job.restoration) {
         None => Plan::new(Step::PrepareDetach { incarnation }, Reason::Detaching),
         Some(RestoreProgress::Done(volume)) => {

@@ -7,9 +7,9 @@
 //! result is recorded.
 //!
 //! The task history has at most [`MAX_RECORDS`] runs of tasks that destroy data or members, and as
-//! many harmless runs, so a harmless run never displaces a destructive one. The runs whose objects
-//! were deleted first are removed first. A manifest that a GitOps tool applies has an object at
-//! almost all times, so its run is not among those.
+//! many harmless runs, so a harmless run never displaces a destructive one. When a class is full,
+//! the run whose task object has been gone for the longest time is removed. A GitOps tool soon
+//! creates a deleted task object again, so the run of a task in its manifests stays recorded.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use metastore_crd::{ConditionType, MetaStoreTask, MetaStoreTaskSpec, TaskRecord};
@@ -22,7 +22,8 @@ use crate::{ConditionUpdate, Reason, TaskKind};
 /// Maximum number of recorded runs of each class, the destructive and the harmless tasks. A record
 /// has some 250 bytes, and long names may add 250 more.
 pub const MAX_RECORDS: usize = 256;
-/// Fields of the spec that do not determine what is done.
+/// Fields of the spec that do not determine what is done. A valid spec has exactly one other field,
+/// which is its operation.
 const NOT_HASHED: [&str; 2] = ["clusterName", "ttlSecondsAfterFinished"];
 
 /// Returns the task history after this reconcile pass. `tasks` are all tasks of the cluster, the
@@ -44,8 +45,9 @@ pub fn updated(
             continue;
         }
 
-        // An existing record is replaced only to add the result, when the task object that it is
-        // about has finished. The record of an earlier object with the same name and spec stays.
+        // An existing record stays as it is in two cases: it is about an earlier object with the
+        // same name and spec, which this one repeats, or this task has not finished yet. Otherwise
+        // a new record is made, either the first one of this task or one with its result.
         let former = position(&records, task).map(|index| records.remove(index));
         existing.push(match former {
             Some(record) if !is_run_of(&record, task) || status.finished_at.is_none() => record,
@@ -73,17 +75,19 @@ pub fn can_delete(history: &[TaskRecord], task: &MetaStoreTask) -> bool {
         return true;
     }
     match position(history, task).map(|index| &history[index]) {
+        // Either the object only repeats a recorded run, or its own result is recorded.
         Some(record) => !is_run_of(record, task) || record.finished_at.is_some(),
         None => {
             let mut harmless = history.iter().filter(|record| !is_destructive(record));
+            // `nth` finds a record if the history has `MAX_RECORDS` harmless ones, and so is full.
             !TaskKind::of(&task.spec).is_destructive() && harmless.nth(MAX_RECORDS - 1).is_some()
         }
     }
 }
 
 /// Returns the final condition of a task that has already run as another object; `None` if it has
-/// not. The condition has the status of the first run. If it were always false, tools such as Flux
-/// would report a failure for as long as the manifest exists.
+/// not. The condition is true if the first run has succeeded, and false otherwise. If it were
+/// always false, tools such as Flux would report a failure for as long as the manifest exists.
 pub fn repeated(history: &[TaskRecord], task: &MetaStoreTask) -> Option<ConditionUpdate> {
     let former = &history[position(history, task)?];
     if is_run_of(former, task) {
@@ -131,6 +135,8 @@ fn needs_record(task: &MetaStoreTask) -> bool {
     task.metadata.generate_name.is_none() || TaskKind::of(&task.spec).is_destructive()
 }
 
+/// Returns whether a recorded task destroys data or members. `DestructiveKind` can be deserialized
+/// only from the names of such kinds.
 fn is_destructive(record: &TaskRecord) -> bool {
     serde_json::from_value::<DestructiveKind>(record.kind.as_str().into()).is_ok()
 }
@@ -200,7 +206,8 @@ fn without_defaults(value: Value) -> Value {
     }
 }
 
-/// Retains the newest records of each class.
+/// Retains the last `MAX_RECORDS` records of each class. Their position in the list counts, not the
+/// time of their runs.
 fn without_oldest(records: Vec<TaskRecord>) -> Vec<TaskRecord> {
     let mut destructive = 0;
     let mut harmless = 0;

@@ -68,6 +68,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
     if request.confirm != observed.cluster.uid {
         return State::rejected(format!("`confirm` is not the uid of {cluster}"));
     }
+    // The status has recorded the survivor, so the recovery has begun. It is complete when a quorum
+    // responds again.
     if !request.dry_run && observed.record.survivor == Some(request.survivor) {
         return match observed.members {
             Some(_) => State::succeeded(format!(
@@ -78,6 +80,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
         };
     }
 
+    // The recovery has not begun. `recovery_blocker` returns why it is impossible or not needed,
+    // for example because a quorum may still return.
     match recovery_blocker(observed, request.survivor) {
         Some(blocker) => State::rejected(blocker),
         None if request.dry_run => {
@@ -98,8 +102,8 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RecoverQu
 fn revision_note(observed: &ObservedCluster, task: &Task, request: &RecoverQuorum) -> &'static str {
     let amount = request.revision_bump.unwrap_or(DEFAULT_REVISION_BUMP);
     let raised = task.survivor_revision.unwrap_or(0).saturating_add(amount);
-    // The revision was not raised if the task has asked for that, or if the cluster's revision is
-    // known (not 0) and lower than the raise would have made it.
+    // The revision was not raised if the task has asked for an amount of 0, or if the cluster's
+    // revision is known (not 0) and lower than the raise would have made it.
     if amount == 0 || (1..raised).contains(&observed.maintenance.revision) {
         "; the revision was not raised, so restart clients that have a cache, such as kube-apiserver"
     } else {

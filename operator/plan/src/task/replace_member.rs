@@ -38,6 +38,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &ReplaceMe
     };
     let name = observed.name_of(request.ordinal);
     let cluster = &observed.cluster.name;
+    // `task.member` is the recorded result of `target_member_id`: the member to replace.
     let Some(former) = task.member else {
         return State::rejected(format!("{name} is no member of {cluster}"));
     };
@@ -119,6 +120,7 @@ fn delete_unreachable_claim(
     };
 
     let is_stuck = pod.volume == VolumeContent::Unknown && !pod.is_terminating;
+    // A task that has not started gets the time 0, so that no claim counts as older.
     let is_former = claim.created < pod.created.min(task.started_at.unwrap_or(0));
     if !is_stuck || !is_former {
         return Vec::new();

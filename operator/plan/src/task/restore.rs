@@ -40,6 +40,7 @@ pub(super) fn state(observed: &ObservedCluster, task: &Task, request: &RestoreIn
     // The recorded incarnation is less than that of the task until step 4, and equal afterwards.
     match observed.record.incarnation.cmp(&incarnation) {
         Ordering::Less => {
+            // `is_data_being_replaced` is true once the test of the backup has succeeded.
             let advice = if is_data_being_replaced(observed) {
                 stopped_advice(observed)
             } else {
@@ -72,6 +73,7 @@ pub(super) fn with_job_problem(
 
     if let Some(blocked) = blocked_message(observed) {
         state.reason = Reason::JobBlocked;
+        // The message about a blocked Job ends with "correct the spec", which this text continues.
         state.message = format!("{blocked} of the cluster{advice}");
         for plan in &mut state.steps {
             if plan.step == Step::NoOp {
@@ -159,7 +161,8 @@ fn replace_data(
     incarnation: i64,
 ) -> State {
     // The task can wait only as long as the Job that restores does not exist yet. Meanwhile the
-    // other stages keep the members running, or start them again.
+    // other stages keep the members running, or start them again. `stop_blocker` returns why the
+    // cluster could not start again from the volume of the first member, the ordinal 0.
     let can_wait = matches!(restoration, RestoreProgress::Ready(_));
     if can_wait && let Some(blocker) = stop_blocker(observed, 0) {
         let deletion = delete_lost_volume(observed);
@@ -180,6 +183,7 @@ fn replace_data(
     if let Some(message) = separate_nodes_message(observed) {
         return State::rejected(message);
     }
+    // `stop_pods` is `None` once no pod is left.
     if let Some(step) = stop_pods(observed, Reason::Restoring) {
         return in_progress("members are being stopped", vec![step]);
     }
@@ -190,6 +194,8 @@ fn replace_data(
 
     let plan = |step| vec![Plan::new(step, Reason::Restoring)];
     let steps = match restoration {
+        // The restored data is recorded only if its volume is neither terminating nor gone with its
+        // node, because the restore cannot be undone afterwards.
         RestoreProgress::Done(volume) if keeps_first_volume(observed) => {
             plan(Step::RecordRestoredData {
                 incarnation,

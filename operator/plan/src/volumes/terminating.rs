@@ -22,6 +22,9 @@ pub(crate) fn avoids_terminating_volume(observed: &ObservedCluster, step: &Step)
 /// Rule: a pod is not deleted if that would delete the data of a member that is needed. An in-place
 /// restore replaces all data and may delete such pods.
 pub(crate) fn keeps_terminating_volume(observed: &ObservedCluster, step: &Step) -> bool {
+    // `deleted` is the range of the ordinals whose pods the step deletes. A StatefulSet deletes all
+    // pods from the ordinal `to` on. A new StatefulSet does so, too, because it adopts the pods
+    // that a deleted one has left.
     let deleted = match step {
         Step::EvictPod { ordinal, .. } => *ordinal..ordinal + 1,
         Step::Scale { to, .. } | Step::CreateStatefulSet { replicas: to } => *to..Ordinal::MAX,
@@ -31,8 +34,9 @@ pub(crate) fn keeps_terminating_volume(observed: &ObservedCluster, step: &Step) 
     is_data_being_replaced(observed) || !needed.any(|ordinal| deleted.contains(&ordinal))
 }
 
-/// Returns the needed members whose data will be deleted with their pods. Without a quorum, every
-/// recorded member may be needed to form one again. In a recovery only the survivor is needed.
+/// Returns the needed members whose data will be deleted with their pods. In a recovery only the
+/// survivor is needed. Otherwise all members that a quorum reports are needed, or without a quorum
+/// all recorded ones, because each may be needed to form one again.
 fn members_on_terminating_volumes(observed: &ObservedCluster) -> impl Iterator<Item = Ordinal> {
     let survivor = observed.record.pending_survivor();
     let is_member = move |ordinal: Ordinal| match (survivor, &observed.members) {
@@ -41,6 +45,8 @@ fn members_on_terminating_volumes(observed: &ObservedCluster) -> impl Iterator<I
         (None, None) => observed.record.members.contains(&ordinal),
     };
 
+    // A pod that is terminating already is left out, because its deletion cannot be held back any
+    // more.
     let pods = observed.pods.iter();
     let with_data = pods.filter(|(_, pod)| pod.has_data() && !pod.is_terminating);
     let ordinals = with_data.map(|(ordinal, _)| *ordinal);

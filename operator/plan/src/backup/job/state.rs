@@ -35,7 +35,7 @@ const OWN_CONTAINERS: [&str; 8] = [
 ];
 
 impl BackupJob {
-    /// Returns the state of a Job. `pods` are its pods, the oldest first. The caller adds
+    /// Returns the state of a Job. `pods` are its pods, the oldest first. The operator adds
     /// afterwards why the Job cannot start (`pending_reason`).
     pub fn new(job: &Job, pods: &[Pod]) -> Self {
         let annotation = |name: &str| job.metadata.annotations.as_ref()?.get(name).cloned();
@@ -170,7 +170,8 @@ fn exit_code(pod: &Pod) -> Option<i32> {
 
 /// Returns whether the work of an active pod has failed, and nothing will restart the work or end
 /// the pod. The operator makes such a pod fail by giving it a deadline of one second, so a pod with
-/// that deadline is dealt with already. The caller has ruled out the exit code 0.
+/// that deadline is dealt with already. Any exit code is a failure here, because `add_pods` has
+/// ruled out 0.
 fn lingers_after_failure(pod: &Pod) -> bool {
     let is_left_running = pod.spec.as_ref().is_some_and(|spec| {
         spec.restart_policy.as_deref() == Some("Never") && spec.active_deadline_seconds != Some(1)

@@ -122,12 +122,16 @@ fn check_own_container(base: &Value, patched: &Value, path: &str) -> Result<(), 
                     ));
                 }
             }
+            // A probe or a `lifecycle` may be changed only if the operator's container has one.
+            // Adding one falls to the last arm, and is rejected.
             "startupProbe" | "livenessProbe" | "readinessProbe" if !base.is_null() => {
                 for part in fields(base, patched).filter(|part| !PROBE_TIMES.contains(part)) {
                     unchanged(&base[part], &patched[part], &format!("{path}.{part}"))?;
                 }
             }
             "lifecycle" if !base.is_null() => {}
+            // The member's container may get more ports, variables and mounts, but the operator's
+            // own must stay, which `added` checks.
             "ports" if is_member => drop(added(base, patched, &path)?),
             "env" if is_member => check_variables(added(base, patched, &path)?, &path)?,
             "volumeMounts" if is_member => check_mounts(added(base, patched, &path)?, &path)?,
@@ -154,6 +158,7 @@ fn check_mounts(added: &[Value], path: &str) -> Result<(), String> {
     for mount in added {
         let target = Path::new("/").join(mount["mountPath"].as_str().unwrap_or_default());
         let overlaps = |own: &&str| target.starts_with(own) || Path::new(own).starts_with(&target);
+        // A path with `..` is rejected, because it could lead into these directories.
         let leaves = target.components().any(|part| part == Component::ParentDir);
         if leaves || DIRECTORIES.iter().any(overlaps) {
             return Err(format!(
