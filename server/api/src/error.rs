@@ -3,8 +3,7 @@
 //! an [`RpcError`].
 //!
 //! The messages and codes are those of `api/v3rpc/rpctypes/error.go`, which clients compare
-//! literally. The mapping follows `server/etcdserver/api/v3rpc/util.go`. No other module of this
-//! crate contains messages of etcd.
+//! literally. The mapping follows `server/etcdserver/api/v3rpc/util.go`.
 
 use metastore_grpc::{Code, Status};
 use metastore_mvcc as mvcc;

@@ -86,6 +86,8 @@ impl Endpoints {
 
         let origin = access.allowed_origin(&request);
         let is_head = request.method() == Method::HEAD;
+        // `OPTIONS` is a browser's preflight request, which needs only the headers for CORS that
+        // are added below.
         let mut response = if request.method() == Method::OPTIONS && served == EndpointSet::All {
             Response::new(Body::empty())
         } else if let Some(redirect) = redirect_to_clean_path(&request, &self.directories(served)) {

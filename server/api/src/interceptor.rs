@@ -296,6 +296,8 @@ impl Interceptor {
             mut request_metrics,
         } = call;
 
+        // If the leader was just lost, the stream waits for up to one election timeout for a new
+        // one.
         if call_metadata.requires_leader {
             let status = self.status.clone();
             let checks = self.leaderless_checks.clone();

@@ -1,9 +1,10 @@
 //! Shares the memory for unsent responses, and the threads that read them, fairly between
 //! connections.
 //!
-//! The member has one [`ResponseBudget`], and each connection has a [`ResponseShare`] of it. A
-//! handler takes a [`Reservation`] from that share before it builds a large response, and the
-//! reservation lasts until the response is sent.
+//! The member has one [`ResponseBudget`], and each connection has a [`ResponseShare`]: its handle
+//! to that budget, which is unrelated to the share of a quota. A handler takes a [`Reservation`]
+//! through that handle before it builds a large response, and the reservation lasts until the
+//! response is sent.
 //!
 //! Half of the budget, the pool `pages`, is for responses that need little memory at a time: pages
 //! of a list (ranges with a limit), and long ranges that are sent while they are read. The other
@@ -104,8 +105,9 @@ impl ResponseBudget {
     /// rejected.
     pub(crate) fn resize(&self, bytes: u64, max_response_memory: u64) {
         self.max_response_memory.store(max_response_memory, Relaxed);
-        // In `whole`, the largest response may exceed the half of the budget, as long as all
-        // responses together stay within `max_response_memory`.
+        // The first limit of a pool applies to its reservations without the largest one, and the
+        // second to all of them. So in `whole`, the largest response may exceed the half of the
+        // budget, as long as all responses together stay within `max_response_memory`.
         self.pages.resize(bytes / 2, bytes / 2);
         self.whole.resize(bytes / 2, max_response_memory);
     }

@@ -19,7 +19,8 @@ pub(crate) fn is_kubernetes_store(store: &Store) -> bool {
 }
 
 /// Returns how `--force-new-cluster` raises the revision. A configured amount applies to any store,
-/// and the default only to a store with one of the [`MARKER_KEYS`].
+/// and the default only to a store of Kubernetes: one with the namespace `kube-system`, or with one
+/// of the [`MARKER_KEYS`].
 ///
 /// These keys may be in log entries that are not applied yet. So this function does not look for
 /// them. It lists them in `if_any_key`, the condition under which the revision is raised later.

@@ -40,7 +40,8 @@ struct Clock {
     /// one entry that is not later than its deadline.
     due: BinaryHeap<Reverse<(Instant, i64)>>,
     /// The leases whose revocation was proposed in `term`. A leader that loses its quorum and
-    /// regains it is promoted again in the same term, and its proposals can still be committed.
+    /// regains it is promoted again in the same term, and its proposals can still be committed. So
+    /// such a promotion must not restart the TTL of these leases.
     revoking: HashSet<i64>,
     /// The leases whose remaining TTL is being written to the log in `term`.
     checkpointing: HashSet<i64>,

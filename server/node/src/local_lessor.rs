@@ -13,7 +13,7 @@ use crate::metrics::NodeMetrics;
 
 /// Combines the lessor, which has the deadlines, with the leases of the applied state. The state
 /// decides whether a lease exists, because the lessor learns of grants and revocations a moment
-/// later.
+/// later. Both methods return `Ok(None)` for a lease that does not exist.
 pub(crate) struct LocalLessor {
     pub(crate) lessor: Arc<Lessor>,
     pub(crate) view: StateView,

@@ -2,7 +2,7 @@
 //! Before it proposes a change, it checks the same preconditions as etcd
 //! (`server/etcdserver/server.go`). Most of these checks apply only with `--strict-reconfig-check`.
 //!
-//! The list of members in the state and the voters of raft can differ for a moment: raft gives an
+//! The table of members in the state and the voters of raft can differ for a moment: raft gives an
 //! added member a vote when it has caught up, and takes away the vote of a removed member after the
 //! removal.
 //!
@@ -70,6 +70,8 @@ impl Membership {
 
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let seconds = i64::try_from(now.unwrap_or_default().as_secs()).unwrap_or(i64::MAX);
+        // Unlike that of a founder, the ID of an added member depends on the time, and not on the
+        // cluster's token.
         let id = MemberId::new(member_id(&peer_urls, "", Some(seconds)));
 
         let addition = MemberAdd {
@@ -236,6 +238,8 @@ impl Membership {
     async fn wait_vote_removed(&self, id: MemberId, deadline: Instant) -> Result<(), Error> {
         match timeout_at(deadline, self.raft.wait_vote_removed(id)).await {
             Ok(true) => Ok(()),
+            // `false` means that the removed member is this one, and that it reaches no other
+            // member.
             Ok(false) | Err(_) => Err(Error::Timeout),
         }
     }
@@ -287,6 +291,8 @@ impl Membership {
     }
 
     fn is_healthy(&self, id: MemberId) -> bool {
+        // `active_for` is `None` for a member that does not respond, and `None` is less than any
+        // duration.
         id == self.member_id || self.raft.active_for(id) >= Some(HEALTHY_AFTER)
     }
 
@@ -352,7 +358,8 @@ fn remaining_voters(
         return RemainingVoters::HasQuorum;
     }
 
-    // A pending member is a voter in the list of members, but has no vote in raft yet.
+    // A pending member is a voter in the table of members, but has no vote in raft yet. It must be
+    // reachable, because it gets its vote only when it has caught up.
     let is_pending = |id: MemberId| !voters.contains(&id) && is_reachable(id);
     let mut voting_members = members.iter().filter(|member| !member.is_learner);
     let is_growing = voting_members.any(|member| is_pending(MemberId::new(member.id)));
@@ -413,7 +420,8 @@ fn may_add(
         return Err(Error::NotEnoughStartedMembers);
     }
     let healthy = voters.iter().filter(|voter| is_healthy(voter.id)).count();
-    // A single voter is exempt, because it can never be a quorum of two.
+    // This check applies to a new learner, too. A single voter is exempt, because it can never be a
+    // quorum of two.
     if voters.len() > 1 && healthy < quorum {
         return Err(Error::Unhealthy);
     }

@@ -359,6 +359,7 @@ impl Node {
         let store = self.store();
         let engine = self.store().engine();
         let index = store.index_size();
+        // `changed_sizes` is `None` until `resize_memory` was called.
         let sizes = store.changed_sizes().unwrap_or(self.inner.initial_sizes);
 
         let demand = MemoryDemand {
@@ -453,7 +454,7 @@ impl Node {
         reclaimed.map_err(Error::storage)
     }
 
-    /// Returns etcd's hash of the keyspace at a revision; 0 stands for the newest.
+    /// Returns etcd's hash of the keys at a revision; 0 stands for the newest.
     pub async fn hash_kv(&self, revision: i64) -> Result<HashKv, Error> {
         let store = self.inner.store.clone();
         let hashed = metastore_blocking::spawn_blocking(move || store.hash_kv(revision)).await;
@@ -537,7 +538,9 @@ impl Node {
         }
 
         // The store is flushed first, because raft owns the store's writer, and drops it when it
-        // stops. Entries that are applied after the flush are applied again at the next start.
+        // stops. Entries that are applied after the flush are applied again at the next start. If
+        // the files were deleted, moved or replaced, nothing may be written under their paths, so
+        // neither the store nor the tokens are saved.
         if !self.inner.raft.has_lost_files() {
             let store = self.inner.store.clone();
             let flushed = metastore_blocking::spawn_blocking(move || store.flush()).await;

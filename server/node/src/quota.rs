@@ -200,7 +200,8 @@ impl Quota {
     ) -> Result<Permit<'_>, Error> {
         let permission = self.view.check_command(command);
         // A write of kube-apiserver's compactor shows a store of Kubernetes, which recovers, even
-        // if the store has no key yet that shows this.
+        // if the store has no key yet that shows this. Such a write counts only if its user has the
+        // permission for it.
         let recovers = self.recovery.is_active()
             || permission.is_ok() && self.recovery.is_activated_by(command);
         if !recovers {
@@ -241,6 +242,9 @@ impl Quota {
         }
 
         // A reason to wait is left only if the wait has timed out, or too many writes were waiting.
+        // A write that has waited for the end of the alarm or for a compaction then finds the store
+        // full. One that has waited for other writes in flight (`InFlight`) exceeds no limit
+        // itself, and gets the error for an overload.
         let (scope, error) = match attempt {
             Ok(Ok(permit)) => return Ok(permit),
             Ok(Err(excess)) => (excess.scope.clone(), self.scopes.error(&excess)),
@@ -254,7 +258,8 @@ impl Quota {
     }
 
     /// Returns whether a write could be admitted at once, without a wait or a compaction. It
-    /// reserves nothing, and ignores the writes that wait.
+    /// reserves nothing, and ignores the writes that wait. A store that recovers has no room as
+    /// soon as it is near its quota, because the write might then need a compaction.
     fn has_room(&self, write: Write<'_>) -> bool {
         let growths = self.scopes.growths(write.command, write.recovers);
         let levels = |scope: &Scope| self.scopes.levels(scope, write.recovers);
@@ -282,6 +287,8 @@ impl Quota {
         } = write;
         let is_behind = |reason: &Reason| !has_turn && self.waiting.has_queue(reason);
 
+        // `make_room` starts a compaction if one is needed, and returns a reason if the write has
+        // to wait.
         if recovers && self.is_near_quota(summary.bytes) {
             let in_flight = self.in_flight_bytes.load(SeqCst);
             if let Some(reason) =
@@ -294,6 +301,9 @@ impl Quota {
             }
         }
 
+        // The write fits into all its scopes (`Fits`, with the reserves that it uses), is too large
+        // beside the applied data (`Exceeds`), or has to wait for other writes in a scope
+        // (`Waits`).
         let growths = self.scopes.growths(command, recovers);
         let mut ledger = self.ledger.lock();
         let levels = |scope: &Scope| self.scopes.levels(scope, recovers);

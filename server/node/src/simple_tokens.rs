@@ -291,6 +291,8 @@ impl Observer for TokenApplyObserver {
             Request::UserPassword(request) => tokens.invalidate_user(&request.name),
             Request::UserDelete(request) => tokens.invalidate_user(&request.name),
             Request::AuthDisable(_) => tokens.invalidate_all(),
+            // These commands invalidate no token, but change permissions, so the subscribers are
+            // notified below.
             Request::AuthEnable(_)
             | Request::UserGrantRole(_)
             | Request::UserRevokeRole(_)

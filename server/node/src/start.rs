@@ -183,7 +183,8 @@ impl Node {
 
     /// Returns whether it makes sense to go on waiting for the cluster. It does not if the member
     /// is stopped, or if it is halted by damage and reports no leader, so that it rejects requests.
-    /// The exception is a halted sole voter: it goes on waiting, because it is stopped soon.
+    /// The exception is a halted sole voter: raft soon ends its process, so it goes on waiting
+    /// instead of serving clients until then.
     fn can_catch_up(&self) -> bool {
         let is_halted = self.has_damage(Severity::Halted) && !self.status().has_leader();
         !self.is_stopped() && (!is_halted || self.is_sole_voter())

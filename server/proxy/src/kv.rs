@@ -161,6 +161,8 @@ impl Kv for KvProxy {
         if request.serializable {
             // The cache rejects a read of a compacted revision. That also counts as a hit.
             let cached = cache.get(&key).inspect_err(|_| metrics.cache_hits.inc())?;
+            // With `orders_reads`, a cached response is not used if it is older than an earlier
+            // read.
             if let Some(response) = cached.filter(|cached| revision(cached) >= self.last_read()) {
                 metrics.cache_hits.inc();
                 return Ok(Response::new(response));

@@ -89,6 +89,7 @@ impl Renewals {
                     });
                     return Ok(response);
                 }
+                // An error is permanent if every other member would respond in the same way.
                 Err(status) if !is_permanent(status.code()) => {
                     tracing::debug!(%status, "failed to renew a lease; trying again");
                     sleep(RETRY_INTERVAL).await;

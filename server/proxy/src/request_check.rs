@@ -108,6 +108,8 @@ async fn run_checked(
 
     let message = reader.single_message().await.map_err(convert)?;
     check_message(&message, method.request)?;
+    // A large message stays counted in the budget as long as a clone of it exists, here until the
+    // response.
     let _counted = (handling == Handling::Decode).then(|| message.clone());
     Ok(next.run(Request::from_parts(head, framed(message))).await)
 }

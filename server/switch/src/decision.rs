@@ -43,12 +43,14 @@ pub enum Outcome {
     Removed,
     /// The imported log has a change of the voters that the imported database lacks, and etcd still
     /// has a quorum. etcd may change the voters again while this member waits, and the member could
-    /// then campaign with voters that are two changes old. So the member must not go on.
+    /// then campaign with voters that are two changes old. Majorities are only certain to overlap
+    /// across one change. So the member exits, and must run etcd once more.
     PendingChange,
     /// This member has started raft with MetaStore before, and has then returned to the data of
     /// etcd. It has so forgotten the votes and entries from that time.
     Returned(PartialReturn),
-    /// Another member has switched before this one, with another storage engine.
+    /// Another member has switched before this one, with another storage engine. `wait.rs` finds
+    /// this in its first round of probes; `decide` never returns it.
     OtherEngine(EngineMismatch),
 }
 
@@ -93,8 +95,10 @@ pub fn decide(own: &WaitRecord, peers: &Peers) -> Option<Outcome> {
         if found.returned_id == own.member_id {
             Some(Outcome::Returned(found))
         } else {
-            // The other member may not have returned at all, but have started between its own
-            // answer and that of the witness. The next round of probes shows that.
+            // Another member seems to have returned to etcd, so this member does not start, even
+            // with a majority. It does not exit either: the other member may not have returned at
+            // all, but have started between its own answer and that of the witness. The next round
+            // of probes shows that.
             None
         }
     } else if has_majority(own, peers) && find_engine_mismatch(own, peers).is_none() {
@@ -135,16 +139,19 @@ pub(crate) fn find_partial_return(own: &WaitRecord, peers: &Peers) -> Option<Par
 /// Returns whether a majority of the voters runs MetaStore. The voters are either those that a
 /// started member knows, or those in the newest import among the waiting members.
 pub fn has_majority(own: &WaitRecord, peers: &Peers) -> bool {
-    // A started member that is alone has run with `--force-new-cluster`, so it does not count.
+    // A started member that lists no member but itself has run with `--force-new-cluster`. It has
+    // so left this cluster, and does not count.
     let has_started =
         |peer: &Peer| matches!(peer, Peer::Started { members, .. } if members.len() > 1);
     let runs_metastore = |id: &&u64| match peers.get(id) {
         Some(Peer::Waiting(_)) => true,
         Some(peer @ Peer::Started { .. }) => has_started(peer),
-        // A member without an import can only have joined if the majority has switched. So it
-        // counts only beside a member that has started.
+        // A member without an import has either joined after a majority has switched, or founded
+        // another cluster with the same IDs. So it counts only if some peer has started with an
+        // import.
         Some(Peer::WithoutImport { .. }) => peers.values().any(has_started),
-        // This member is not among the peers, and counts although it has not answered.
+        // An ID without an answer counts only if it is this member's own, which is never among the
+        // peers.
         Some(Peer::Etcd { .. } | Peer::OtherEngine(_)) | None => **id == own.member_id,
     };
 

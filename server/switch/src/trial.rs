@@ -69,7 +69,8 @@ pub enum TrialError {
 
 impl WaitingMember {
     /// Probes the other members once, as each round of the wait does, and then checks that the
-    /// clients of each port would reach an etcd.
+    /// clients of each port would reach an etcd. If `expected` is `None`, the certificates of the
+    /// etcd members are not checked.
     ///
     /// # Errors
     /// Fails if the clients of some port would not be served.

@@ -153,8 +153,9 @@ impl WaitingMember {
                     continue;
                 }
             };
-            // MetaStore may have replaced that etcd since the last probe. If etcd still answers
-            // now, the new connection either leads to it, or is dead.
+            // MetaStore may have taken the place of that etcd since the last probe, and would
+            // forward the client once more. So the peer port is probed again after connecting. If
+            // etcd still answers there, the new connection either leads to that etcd, or is dead.
             let peer = probe(&self.options, cluster_id, &member).await;
             if matches!(peer, Some(Peer::Etcd { .. })) {
                 return Ok(stream);

@@ -106,7 +106,8 @@ impl WaitingMember {
             view.peers = peers;
         });
 
-        // `Denied` is final. An unanswered check keeps the previous result.
+        // `Denied` means that authentication is enabled, and stays for the rest of the wait.
+        // `Unknown` means that etcd has not answered, and keeps the previous result.
         let checked = match self.access() {
             AnonymousAccess::Denied => AnonymousAccess::Denied,
             _ => check_anonymous_access(channel).await,

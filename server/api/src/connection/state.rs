@@ -1,8 +1,9 @@
-//! The state that the requests of one client connection share: the connection's part of the
-//! member's budgets and queues, and the counters of its client.
+//! The state that the requests of one client connection share: the connection's access to the
+//! member's budgets and queues, and the counters of its client, which the Usage service reports to
+//! `metastore top`.
 //!
-//! The state is created when a connection opens. Handlers reach it through the credentials of their
-//! call.
+//! The state is created when a connection opens. The interceptor gives each handler the
+//! `Credentials` of its call, which have a reference to this state.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,13 +24,16 @@ pub(crate) struct ConnectionState {
     pub(crate) proposals: ProposalFlow,
     /// The connection's access to the budget for requests.
     pub(crate) requests: ConnectionBudget,
-    /// The connection's access to the budget for responses.
+    /// The connection's access to the budget for responses. This is unrelated to the share of a
+    /// quota.
     pub(crate) responses: ResponseShare,
-    /// A kube-apiserver may read a key only to learn the current revision, and then waits until its
-    /// cache has reached that revision. Through this slot, such a read makes the cache's watch on
-    /// the same connection send a progress notification early.
+    /// The place in which the watch stream of a kube-apiserver's cache registers itself, if this
+    /// connection has such a stream. kube-apiserver may read a key only to learn the current
+    /// revision, and then waits until its cache has reached that revision. The handler of such a
+    /// read finds the stream here, and makes it send a progress notification early.
     pub(crate) cache: CacheSlot,
-    /// The member's table of clients, from which the counters come.
+    /// The member's table with the counters of all clients, from which the connection takes those
+    /// of its own client.
     clients: Arc<Clients>,
     /// The client's certificate name and address, without a user. The user of a token is added to a
     /// copy of it.

@@ -57,9 +57,10 @@ const LOG_SYNC: &str = "log_sync";
 /// a failed liveness probe restarts the member, and that would cost the cluster a vote, or the last
 /// copy of the data.
 const DATA_FILES: &str = "data_files";
-/// The additional check that large messages pass between the members. It fails on a member that has
-/// given up its leadership because they did not. It affects readiness, because an operator does not
-/// make a member the leader as long as that member is not ready.
+/// The additional check that there is no blockage: heartbeats pass between the members, but longer
+/// messages do not, as with a wrong MTU. It fails on a member that has given up its leadership for
+/// that reason. It affects readiness, because an operator does not make a member the leader as long
+/// as that member is not ready.
 const REPLICATION: &str = "replication";
 
 const LIVEZ: &[Check] = &[Check::SerializableRead];

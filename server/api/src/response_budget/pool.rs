@@ -231,7 +231,8 @@ impl PoolState {
                 }
             } else if self.ceiling > self.capacity && !self.fits(waiter.amount, waiter.id) {
                 // This request would not fit even without the requests that came after it, so it
-                // must wait for earlier ones anyway. Smaller requests may overtake it meanwhile.
+                // must wait for earlier ones anyway. Smaller requests may overtake it meanwhile,
+                // but only in a pool whose ceiling exceeds its capacity.
                 at += 1;
             } else {
                 return;

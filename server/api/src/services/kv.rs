@@ -109,8 +109,8 @@ impl KvService {
         }
     }
 
-    /// Compacts the store. If the request has `physical` set, the response is sent only when the
-    /// disk space is released.
+    /// Compacts the store. If the request has `physical` set, the response is sent only when this
+    /// member has removed the old revisions.
     pub(super) async fn compact(&self, credentials: &Credentials, message: Bytes) -> Reply {
         let size = message.len();
         let request: metastore_proto::etcdserverpb::CompactionRequest = decode(message)?;

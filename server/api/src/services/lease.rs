@@ -31,7 +31,7 @@ use crate::error::{RpcError, unexpected_response_error};
 use crate::metrics::Metrics;
 use crate::trace::{self, Tracing};
 
-/// The TTL in responses for a lease that does not exist.
+/// The TTL in a response of `LeaseTimeToLive` for a lease that does not exist.
 const LEASE_NOT_FOUND_TTL: i64 = -1;
 
 /// When a renewal has to wait, up to this many further renewals of the same stream are executed

@@ -361,8 +361,9 @@ async fn delete_key(queues: Arc<Queues>, key: Bytes, lease: i64, revision: i64) 
         request: Some(request),
     };
 
-    // As in etcd, a failed deletion is not retried, because the same lease may have acquired the
-    // lock again with this key. The key is then deleted with its lease.
+    // If the lease is gone, the key was deleted with it. As in etcd, a failed deletion is not
+    // retried, because the same lease may have acquired the lock again with this key. The key is
+    // then deleted with its lease.
     if queues.node.view().lease(lease).is_some()
         && let Err(error) = queues.node.propose(command).await
     {

@@ -69,6 +69,8 @@ impl WatchService {
         let mut next = None;
 
         loop {
+            // `response` is `None` if there is nothing to send, and only the permissions must be
+            // checked again.
             let response = if next.is_some() {
                 next.take()
             } else {

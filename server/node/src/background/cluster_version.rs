@@ -64,6 +64,8 @@ async fn next_cluster_version(node: &Node) -> Option<Version> {
         return versions(node).await.into_iter().flatten().min();
     };
 
+    // The outer `None` means that no downgrade is enabled, and the inner one that its target cannot
+    // be parsed.
     let target = node.view().members().downgrade_target().map(Version::read);
     if target.is_none() && cluster >= local {
         // The cluster version can only rise to the lowest version of all members, which is at most
@@ -83,6 +85,7 @@ fn decide_cluster_version(
     target: Option<Version>,
 ) -> Option<Version> {
     match target {
+        // The cluster version is already lowered, and must not rise while the downgrade lasts.
         Some(target) if target == cluster => None,
         // A downgrade goes back by exactly one minor version, from the cluster version and from the
         // oldest member.

@@ -67,9 +67,10 @@ pub(crate) async fn run_lessor(node: Node, events: ApplyEvents, extension: Durat
 /// Promotes the lessor of this new leader, after the member has applied everything that earlier
 /// leaders have committed. Returns false if that cannot be confirmed.
 ///
-/// A read barrier is not sufficient. The previous leader may have committed the revocation of an
-/// expired lease, which this member has not applied yet. A client could then still renew the lease
-/// here, and would rely on its new TTL.
+/// A read barrier is not sufficient, because it only waits for the writes that some client may have
+/// seen. The previous leader may have committed the revocation of an expired lease, which this
+/// member has not applied yet. A client could then still renew the lease here, and would rely on
+/// its new TTL although the lease is about to be revoked.
 async fn promote_lessor(node: &Node, term: u64, extension: Duration) -> bool {
     let applied = node.wait_all_applied().await.is_ok();
     if applied {

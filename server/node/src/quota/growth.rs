@@ -72,6 +72,8 @@ pub(super) fn measure_puts<M: Measure>(command: &Command, of: impl Fn(&PutReques
     })
 }
 
+/// Returns what a put adds to the current data. A put with `ignore_value` keeps the value of an
+/// existing key, and counts as adding nothing.
 pub(super) fn growth_of(put: &PutRequest, store: &Store) -> Growth {
     if put.ignore_value {
         return Growth::default();

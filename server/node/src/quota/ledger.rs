@@ -20,13 +20,14 @@ pub(super) struct Level {
 }
 
 impl Level {
+    /// Creates a level. Without a limit, it gets `u64::MAX`, which no usage reaches.
     pub(super) fn new(used: u64, limit: Option<u64>) -> Self {
         let limit = limit.unwrap_or(u64::MAX);
         Self { used, limit }
     }
 
-    /// Returns whether `growth` fits beside the usage and the growth that is `in_flight`. No growth
-    /// always fits, even above the limit.
+    /// Returns whether `growth` fits beside the usage and the growth that is `in_flight`. A growth
+    /// of 0 always fits, even above the limit.
     fn has_room(self, growth: u64, in_flight: u64) -> bool {
         growth == 0 || self.used + in_flight + growth <= self.limit
     }

@@ -55,6 +55,8 @@ impl Space {
     /// worth it. The newest of the old revisions always stay, at least a quarter of a margin, for
     /// watchers and paginated lists.
     fn excess(self) -> Option<u64> {
+        // `room` is the size of old revisions that fits beside the current data, one margin below
+        // the quota.
         let room = (self.limit - self.margin()).saturating_sub(self.current);
         let excess = self
             .old_revisions
@@ -150,6 +152,8 @@ impl Recovery {
         admitted: u64,
         is_behind: impl Fn(&Reason) -> bool,
     ) -> Option<Reason> {
+        // While the alarm is raised, every write that needs space waits until the task has disarmed
+        // it.
         if self.view.has_no_space_alarm() {
             self.start();
             return Some(Reason::Alarm);

@@ -49,13 +49,14 @@ impl LabelPolicy {
     }
 
     /// Returns whether a group's prefix may always be named, because it contains only text that
-    /// Kubernetes or the administrator has chosen.
+    /// Kubernetes or the administrator has chosen. The empty prefix contains no text, and so is
+    /// public too.
     pub(super) fn is_public(&self, prefix: &[u8], store: &Store) -> bool {
         let Some(name) = prefix.strip_suffix(b"/") else {
             return prefix.is_empty();
         };
-        // The text is the administrator's if the prefix of a quota equals it without the final
-        // slash, or begins with it.
+        // The administrator has chosen the text if the prefix of a quota is the group's prefix
+        // without its final slash, or begins with the group's prefix.
         let mut named = self.quota_prefixes.iter();
         named.any(|named| **named == *name || named.starts_with(prefix))
             || prefix == REGISTRY.as_bytes()

@@ -106,8 +106,8 @@ impl Member {
         }
     }
 
-    /// Sends a health check, and returns the status in the response. An error means that there was
-    /// no response.
+    /// Sends a health check, and returns the status in the response, or `None` if the response has
+    /// no status. An error means that there was no response.
     async fn request_health(&self) -> Result<Option<Status>, Status> {
         loop {
             let stream = self.pool(Traffic::HealthChecks).reserve().await?;

@@ -113,11 +113,15 @@ impl Monitor {
                 // Another member without a leader is no better, as long as the current one
                 // responds.
                 Health::NoLeader if !is_current_silent => {}
+                // Another member serves, or it at least responds while the current one is silent.
+                // The watches and renewals at the current member are ended, so that the proxy
+                // repeats them at the new one.
                 Health::Serving | Health::NoLeader => {
                     self.members.switch_to(member);
                     current.close_repeatable_calls();
                     break;
                 }
+                // The member refuses requests, for example as a learner, or does not respond.
                 Health::Rejecting(_) | Health::Unreachable(_) => {}
             }
         }

@@ -151,6 +151,7 @@ impl ClientStream {
             range,
             id,
             revision: match request.start_revision {
+                // The start revision 0 asks for the events after the current revision.
                 0 => next_revision,
                 revision => revision,
             },
@@ -189,6 +190,7 @@ impl ClientStream {
 
         match self.watches.check_permission(&range, &self.caller).await {
             Ok(header) => Ok((id, header)),
+            // The error is permanent if every other member would respond in the same way.
             Err(status) if is_permanent(status.code()) => Err(Rejection::Watch(go_text(&status))),
             // Another member might accept the watch, so the whole stream fails with `Unavailable`.
             // After this code, etcd's client creates its watches again on a new stream.

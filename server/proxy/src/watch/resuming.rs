@@ -71,7 +71,10 @@ impl ResumingWatch {
                     return Err(Status::unauthenticated(response.cancel_reason));
                 }
                 Ok(Some(response)) => return Ok(self.accept(response)),
+                // The stream to the member has ended without an error, so the watch is created
+                // again.
                 Ok(None) => self.pause().await,
+                // The error is permanent if every other member would respond in the same way.
                 Err(status) if is_permanent(status.code()) => return Err(plain(status)),
                 Err(status) => {
                     tracing::debug!(%status, "a watch at a member has ended; it is created again");

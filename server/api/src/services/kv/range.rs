@@ -79,8 +79,8 @@ impl KvService {
         }
         let query = query_from_request(request);
 
-        // This is the fast path for the most frequent reads. Only a large value leaves it, to
-        // reserve its memory.
+        // This is the fast path for the most frequent reads, which need no check of a permission.
+        // Only a large value leaves it, to reserve its memory.
         if !self.node.view().is_auth_enabled() && has_one_key_at_most(&query) {
             let since = Instant::now();
             let result = self.read_inline(&query);

@@ -81,8 +81,9 @@ impl KvService {
         message: Bytes,
         rejection: RpcError,
     ) -> LargeReply {
-        // Only a quota of a prefix or group leads on. Its errors have no constant, and are
-        // recognized as those with this code that are none of the three listed ones.
+        // Only a rejection by the quota of a prefix or group is examined further. Such an error has
+        // no constant, and is recognized as one with this code that is none of the three listed
+        // ones.
         if rejection.code() != Code::ResourceExhausted
             || [NO_SPACE, DISK_FULL, TOO_MANY_REQUESTS].contains(&rejection)
         {
@@ -94,6 +95,8 @@ impl KvService {
             success: Vec::new(),
             ..txn.clone()
         };
+        // The rejection stays in three cases: there are no compares, so the success branch always
+        // runs; the failure branch writes too; or no linearizable read is possible now.
         if reads.compare.is_empty() || !is_read_only(&reads) || self.read_barrier().await.is_err() {
             return Err(rejection);
         }

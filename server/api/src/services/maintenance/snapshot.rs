@@ -26,7 +26,7 @@ use crate::error::RpcError;
 use crate::response_budget::Progress;
 use crate::services::reply::current_header;
 
-/// Size of a chunk, a multiple of the page size.
+/// Size of a chunk, a multiple of the size of a page in the snapshot file.
 const CHUNK_BYTES: usize = 64 << 10;
 /// Maximum number of chunks that wait for the client.
 const MAX_QUEUED_CHUNKS: usize = 8;
