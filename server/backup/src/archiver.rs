@@ -24,7 +24,8 @@ use crate::source::{ArchiveRequest, Start};
 pub(crate) struct Progress {
     /// The files of the archive contain all changes up to this revision.
     pub(crate) revision: i64,
-    /// The last moment at which the files had all changes of the store.
+    /// The last moment at which the files had all changes of the store; `None` until they first
+    /// have.
     pub(crate) up_to_date: Option<Instant>,
     /// Whether the archiver has ended because the files have changes that the store lacks.
     pub(crate) is_diverged: bool,

@@ -76,9 +76,10 @@ pub enum Since {
 }
 
 impl Since {
-    /// Returns the position of the first backup to read, or `None` if even the oldest one begins
-    /// too late. `begins_ms` has the time at which each backup begins, and `end_ms` is the time of
-    /// the target.
+    /// Returns the position of the first backup to read, or `None` if none is known to begin early
+    /// enough, so that all are read. `begins_ms` has the first confirmed time of each backup, or
+    /// `None` for one without such a time. `end_ms` is the time of the target, or `None` if the
+    /// target is a revision.
     fn first_backup(self, begins_ms: &[Option<i64>], end_ms: Option<i64>) -> Option<usize> {
         let last_begun_by = |time_ms: i64| {
             let has_begun = |begin: &Option<i64>| begin.is_some_and(|begin| begin <= time_ms);
@@ -170,6 +171,8 @@ impl Catalog {
         let mut verified = Vec::new();
         for backup in &self.backups {
             let hold = Hold::acquire(&backup.snapshot);
+            // A backup that cannot be held but is still listed was not deleted. It is verified, so
+            // that a missing or unreadable snapshot shows as damage.
             if hold.is_ok() || layout::list(&self.directory)?.contains(backup) {
                 verified.push(verify(backup, progress)?);
             }
@@ -246,6 +249,8 @@ impl Catalog {
             let may_be_needed = other.coverage.branches.is_empty()
                 && !is_older(latest, &other.backup)
                 && earliest.is_none_or(|earliest| !is_older(&other.backup, earliest));
+            // The target's own backup is exempt: the selection has found the target in its intact
+            // part, so any damage in it comes after the wanted changes.
             let is_needed =
                 position != last.part.archive && parts.iter().any(|it| it.archive == position);
             if let Some(damage) = other.describe_damage()
@@ -255,7 +260,8 @@ impl Catalog {
             }
         }
 
-        // Each backup but the last is read up to the snapshot of the next one.
+        // Each backup but the last is read up to the snapshot of the next one, or to its own end if
+        // that comes first.
         let mut selected = Vec::new();
         for (part, next) in parts.iter().zip(&parts[1..]) {
             let end = next.coverage.snapshot.min(part.branch().last_revision);
@@ -351,7 +357,8 @@ pub fn find_histories(backups: &[Verified]) -> Vec<History<'_>> {
 }
 
 /// Selects the backup for a target. Refuses the target "the newest state" if a damaged backup may
-/// have a newer one.
+/// have a newer one. That is any damaged backup, including the selected one, unless it is known to
+/// belong to another history or to end before the selected one.
 fn select_intact<'b>(
     backups: &[Verified],
     histories: &[History<'b>],
@@ -387,6 +394,8 @@ fn is_older(one: &Backup, other: &Backup) -> bool {
     is_earlier && last_revision(one) <= last_revision(other)
 }
 
+/// Returns the revision at which the file names of a backup's changes end; 0 if there are none, or
+/// if they cannot be listed.
 fn last_revision(backup: &Backup) -> i64 {
     let archive = ArchiveDirectory::at(&backup.changes);
     archive.last_revision().unwrap_or_default()

@@ -63,6 +63,8 @@ impl BranchSummary {
         if previous.observed_since_ms <= highest_ms {
             return false;
         }
+        // `previous` has also gone on to changes beyond this backup's snapshot, so it is the one
+        // that the member has continued.
         if previous.last_revision > self.snapshot {
             return true;
         }
@@ -145,7 +147,7 @@ pub(crate) fn find_chains(branches: &[BranchSummary]) -> Vec<Chain> {
         let branch = &branches[position];
 
         // Of the chains that the branch can continue, it joins the one that ends closest to its
-        // beginning.
+        // beginning. A fork continues no chain, and so always begins a history of its own.
         let mut continued = Vec::from_iter(chains.iter_mut());
         continued.retain(|chain| !branch.is_fork && branch.continues(chain.last(branches)));
         continued.sort_by_key(|chain| chain.last(branches).end_ms.abs_diff(branch.begin_ms()));

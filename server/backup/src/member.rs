@@ -225,6 +225,7 @@ impl ChangeSource for MemberChanges {
         }
 
         let store = self.node.store();
+        // A store that was never compacted reports -1, and the archiver expects 0 for that.
         Ok((store.compact_revision().max(0), store.revision()))
     }
 

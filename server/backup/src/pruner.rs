@@ -31,8 +31,8 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The state that the retention needs between its decisions.
 ///
-/// In all methods, `continued` is the last backup whose archiver was up to date in this process.
-/// The store is known to continue that backup.
+/// In all methods, `continued` is the last backup whose archiver was up to date in this process, or
+/// `None` if there was no such archiver yet. The store is known to continue that backup.
 pub(crate) struct Pruner<'c> {
     context: &'c Context,
     file_system: FileSystem,
@@ -214,7 +214,8 @@ impl<'c> Pruner<'c> {
             self.intact.clear();
         }
 
-        // Opening the backups is expensive, so it is done only while they are at a limit.
+        // Opening the backups is expensive, so it is done only while they are at a limit: one is to
+        // be deleted, nothing may be written, or the free space is below the reserve.
         let decision = rule(&situation);
         let is_below_reserve = situation.disk.free_bytes < situation.reserve();
         if decision.deletions.is_empty() && decision.reached_limit.is_none() && !is_below_reserve {
@@ -227,6 +228,8 @@ impl<'c> Pruner<'c> {
         for backup in &mut situation.backups {
             backup.is_held = directory.is_held(backup.name);
         }
+        // If a last copy is itself damaged, its predecessors are spared in its place. To find that
+        // out all its files are read, so it is done only before a deletion.
         if !rule(&situation).deletions.is_empty() {
             spare_fallbacks(&mut situation.backups, |name| {
                 self.is_intact(directory, name)
@@ -249,9 +252,12 @@ impl<'c> Pruner<'c> {
         let ages = self.ages.observe(&names, now, unix_time);
 
         // A member without a quorum marks no backup, because it may only be behind. Until it can
-        // tell, the last backup with a higher revision than the member's is kept like a lost one.
-        // If that is the newest backup, it counts as `Unconfirmed` instead, unless the store is
-        // known to continue it.
+        // tell, the last backup with a higher revision than the member's (`beyond_member`) is kept
+        // like a lost one. A store that is reached through the network reports no revision here,
+        // and so has no such backup.
+        //
+        // The newest backup has a rule of its own. If it has no mark, it is kept as `Unconfirmed`
+        // until the store is known to continue it, whatever its revision is.
         let revision = self.context.source().revision();
         let beyond_member =
             revision.and_then(|revision| marks::last_beyond(&directory.backups, revision));

@@ -164,7 +164,9 @@ pub(crate) struct Situation {
     /// The complete backups, oldest first.
     pub(crate) backups: Vec<Candidate>,
     pub(crate) disk: Disk,
-    /// The space that would be free without what other files have taken only recently.
+    /// The space that would be free without what other files have taken only recently. It is close
+    /// to `u64::MAX` during the first minutes of a shortage that existed when the directory was
+    /// opened.
     pub(crate) lasting_free_bytes: u64,
     pub(crate) unix_time: u64,
 }
@@ -185,7 +187,8 @@ impl Situation {
         self.select_for_reserve(&mut selection, 0, headroom(self.bytes()));
         self.select_for_writes(&mut selection);
 
-        // Deleting the newest backup counts as a full disk, because its archiver must end first.
+        // If the newest backup is to be deleted, the decision reports a full disk. That makes the
+        // writer end the archiver of this backup before the deletion.
         let newest = self.backups.last();
         let deletes_newest = newest.is_some_and(|newest| selection.contains(&newest.name));
         let has_space =
@@ -227,6 +230,8 @@ impl Situation {
             return true;
         };
 
+        // `capacity` is the disk space that all backups together may take. `share` is the size that
+        // one backup may reach, and `interval` the age.
         let space = self.lasting_free_bytes.saturating_add(self.bytes());
         let capacity = space.saturating_sub(self.reserve());
         let share = capacity.min(self.limits.max_bytes) / u64::from(PARTS);
@@ -235,6 +240,8 @@ impl Situation {
         // The changes must also reach half the size of their snapshot. A new snapshot that is much
         // larger than the changes would only displace older backups.
         newest.usage.changes_bytes > share.max(newest.usage.snapshot_bytes / 2)
+            // The distance counts in both directions, so a backup is also due if the clock has gone
+            // back by an interval.
             || self.unix_time.abs_diff(newest.name.unix_time) >= interval.as_secs()
     }
 
@@ -394,9 +401,10 @@ impl Situation {
             None => return None,
         };
 
-        // A last copy is reported only if it stays where another backup in its place would be
-        // deleted. The newest backup is deleted only for the member's writes, and a replaced one is
-        // spared only from deletions for disk space.
+        // A last copy is reported only if it would be deleted were it an ordinary backup:
+        // - An unconfirmed one is the newest backup, which is deleted only for the member's writes.
+        // - A replaced one is spared only from deletions for disk space.
+        // - The others are spared from all three limits.
         let is_in_the_way = match last_copy {
             LastCopy::Unconfirmed => self.are_writes_in_danger(self.free_bytes_after(selection)),
             LastCopy::Replaced => lacks_space,

@@ -149,6 +149,8 @@ impl<'c> BackupWriter<'c> {
             self.resume()?;
         }
 
+        // A new backup is due if no archiver runs, if users have changed since the snapshot, or if
+        // the newest backup is old or large enough.
         let lacks_users = |current: &Current| current.lacks_users(source, USERS_INTERVAL);
         let is_due = self.current.as_ref().is_none_or(lacks_users)
             || self.pruner.is_snapshot_due(&self.directory)?;
@@ -168,9 +170,10 @@ impl<'c> BackupWriter<'c> {
         let source = self.context.source();
         let refreshed = source.refresh(Refresh::Now);
         // If the process stops before the refresh ends, the users stay unknown, which is checked
-        // below. The usual case follows: the archive is complete, and no snapshot is needed.
+        // below.
         let _ = self.context.run_until_stopped(refreshed);
 
+        // Usually the archive is complete and the users are unchanged, so no snapshot is needed.
         if let Some(current) = &mut self.current
             && current.archiver.finish() == Completeness::Complete
             && !current.lacks_users(source, Duration::ZERO)
@@ -182,6 +185,7 @@ impl<'c> BackupWriter<'c> {
             return Ok(());
         }
 
+        // A backup that has diverged gets its mark now, because the checks below may return.
         if self.current.as_ref().is_some_and(Current::is_diverged) {
             self.end_current();
         }
@@ -436,6 +440,9 @@ impl<'c> BackupWriter<'c> {
                     !self.context.stop.is_cancelled(),
                     self.context.describe_stop()
                 );
+                // Only a full disk gives up the snapshot. The limit of size does not, because the
+                // newest backup and the snapshot may exceed it together until the snapshot is
+                // complete.
                 if let Some(reached_limit @ SpaceLimit::Disk(_)) = self.maintain()? {
                     return Err(reached_limit.into());
                 }

@@ -157,6 +157,7 @@ struct ChangeArchiver<'k> {
     /// The longest time between receiving a change and writing it.
     every: Duration,
     recorder: Recorder,
+    /// When the last request for a hash has ended; `None` before the first one.
     last_hashed: Option<Instant>,
 }
 
@@ -217,6 +218,8 @@ impl ChangeArchiver<'_> {
                 probed = timeout(PROBE_TIMEOUT, started).await.ok();
             }
 
+            // `probed` is `None` unless a probe has ended in this iteration. A failed probe ends
+            // the watch, so the changes that are already on their way are received first.
             if let Some(Err(_)) = probed {
                 self.receive_rest(&mut watch, stopping).await?;
             }
@@ -241,6 +244,8 @@ impl ChangeArchiver<'_> {
                 expected = reported;
             }
 
+            // After a request to stop, the archiver ends once a file has reached the revision of
+            // the final probe, or else at the timeout.
             let archived = self.recorder.end().file.revision;
             let is_complete = is_due && final_revision.is_some_and(|last| archived >= last);
             let limit = self.stop_timeout(reported);
@@ -379,6 +384,8 @@ impl ChangeArchiver<'_> {
         };
 
         let (newest, remaining) = start.unzip();
+        // If the archive knows its last change, the cluster must have repeated exactly that change.
+        // Otherwise the cluster may have another history with the same revisions.
         if end.newest.is_some() && end.newest != newest {
             let message = format!("the cluster has had another history up to revision {archived}");
             let kind = LossKind::of_other_change(archived, probe.compact_revision);
@@ -416,6 +423,7 @@ impl ChangeArchiver<'_> {
             {
                 return Some(hash);
             }
+            // The revision 0 asks for the hash of the newest revision.
             source.hash_kv(0).await.ok()
         }
     }
@@ -425,6 +433,8 @@ impl ChangeArchiver<'_> {
     fn flush(&mut self, observe: &mut ProgressCallback<'_>) -> anyhow::Result<()> {
         let previous = self.recorder.end().file;
         self.recorder.end_watch();
+        // If the unfinished file had only the beginning of the discarded transaction, the recorder
+        // has given it up, and it is deleted.
         if !self.recorder.has_begun_file() {
             self.writer.discard();
         }

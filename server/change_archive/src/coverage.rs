@@ -18,7 +18,8 @@ use crate::timeline::Span;
 /// The files of one history in an archive.
 #[derive(Debug, Default)]
 pub struct Branch {
-    /// The first revision of this branch that no earlier branch has.
+    /// The first revision of this branch that no earlier branch has. It is above `last_revision` if
+    /// an earlier branch has all of them.
     pub(crate) first_revision: i64,
     pub last_revision: i64,
     /// When the last revision was received; 0 if that revision precedes the archive.
@@ -108,6 +109,7 @@ struct Tree<'f> {
 
 impl<'f> Tree<'f> {
     fn new(snapshot: i64, files: &'f [File]) -> Self {
+        // The child with the lowest rank is the original one.
         let rank = |child: usize| (!files[child].is_same_observation, files[child].written_ms);
         let mut original_children = vec![None::<usize>; files.len()];
         let mut leaves = Vec::from_iter(0..files.len());
@@ -226,9 +228,10 @@ impl<'f> Tree<'f> {
         }
 
         // Search the ancestors of `other`, from the newest. `has_changes` says whether they have
-        // the changes of `leaf`, which an equal revision with an equal checksum shows.
-        // `next_change_ms` is the time of the last change in the first file that goes beyond
-        // `leaf`.
+        // the changes of `leaf`. An equal revision with an equal checksum shows that, either at the
+        // end of a file or within it (`marks`). A leaf that ends at the snapshot has no changes
+        // that they could lack. `next_change_ms` is the time of the last change in the first file
+        // that goes beyond `leaf`, and stays `None` if no file does.
         let mut has_changes = leaf.end.revision == self.snapshot;
         let mut next_change_ms = None;
         for position in successors(Some(other), |position| self.files[*position].parent) {
@@ -276,6 +279,7 @@ impl<'f> Tree<'f> {
         let positions = successors(Some(other), |position| self.files[*position].parent);
         let mut files = positions.map(|position| &self.files[position]);
         let last_shared = files.find(|file| file.timeline.observed_since_ms == since_ms);
+        // The files of earlier versions name no observation, and have 0 here.
         since_ms > 0 && last_shared.is_some_and(|file| file.end.revision <= leaf.end.revision)
     }
 }

@@ -144,7 +144,9 @@ impl Lineage {
         });
 
         // The parent is the latest candidate that was written before this file. One of the same
-        // observation is preferred.
+        // observation is preferred. Some earlier versions record neither the time of a file nor its
+        // observation. Both are then 0, so every candidate counts as earlier, and none is
+        // preferred.
         let mut earlier = candidates.clone().filter(|position| {
             piece.written_ms == 0 || self.files[*position].written_ms < piece.written_ms
         });
@@ -165,6 +167,7 @@ impl Lineage {
             any.is_some() || positions.is_empty(),
             "the changes after revision {previous} are from another history than the earlier files"
         );
+        // A file that begins at or before the snapshot needs no parent.
         if previous <= self.snapshot {
             return Ok(None);
         }
@@ -191,8 +194,9 @@ impl File {
         let before = self.timeline.begin_piece(piece);
         self.add_span(before);
 
-        // The archive turns out to begin before the snapshot. So the pieces so far, which an
-        // earlier version has written, have confirmed an older state than that of the snapshot.
+        // The first change shows that the archive begins before the snapshot. Until now, the pieces
+        // of an earlier version were taken to confirm the state of the snapshot. They have
+        // confirmed an older state, which cannot be restored, so their spans are dropped.
         let first = events(piece).first().map(revision);
         if self.timeline.revision < snapshot && first.is_some_and(|first| first <= snapshot) {
             self.spans.clear();

@@ -27,7 +27,8 @@ pub(crate) struct OverlapCheck<'e> {
     engine: &'e Arc<dyn Engine>,
     /// The revision of the snapshot.
     snapshot: i64,
-    /// The compact revision of the snapshot, which may lack records up to this revision.
+    /// The compact revision of the snapshot, which may lack records up to this revision. Here and
+    /// in a hash, -1 means that there was no compaction.
     compacted: i64,
     /// While a transaction is being compared, the position that its next change must have.
     next: Option<Revision>,

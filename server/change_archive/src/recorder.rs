@@ -123,6 +123,8 @@ impl Recorder {
     pub(crate) fn end_watch(&mut self) {
         self.is_incomplete = false;
         keep_changes_up_to(&mut self.pending, self.received);
+        // If no complete transaction was received since the last file, a begun file has only the
+        // discarded one, and is given up.
         if self.received == self.end.file.revision {
             self.begun_file_ms = None;
         }
@@ -146,6 +148,7 @@ impl Recorder {
         self.observation.advance(now);
     }
 
+    /// Returns the wall time of `current`, or 0 if the observation has confirmed no time yet.
     fn current_ms(&self) -> i64 {
         self.current.map_or(0, |moment| moment.wall_ms)
     }
@@ -206,6 +209,8 @@ impl Recorder {
         self.read_clock(now);
         let is_outdated = |current: Moment| now.steady_ms - current.steady_ms > PRECISION_MS;
         let mut piece = self.piece();
+        // A change is late in three cases: it was made before the watch began, the observation has
+        // confirmed no time yet, or the last confirmed time is more than `PRECISION_MS` ago.
         piece.is_late = revision(first) <= self.unwatched || self.current.is_none_or(is_outdated);
 
         self.is_incomplete = response.fragment;
@@ -266,6 +271,7 @@ impl Recorder {
         }
 
         let (mut pieces, rest) = self.split_pending();
+        // A last piece records the latest confirmed time, unless a transaction is incomplete.
         if rest.is_empty() {
             pieces.push(self.piece());
         }
@@ -360,6 +366,7 @@ impl Recorder {
             pieces[0].written_ms = written_ms;
         }
         for (&id, ttl) in &self.leases {
+            // A TTL that is still unknown is written as 0, like that of a lease that has ended.
             let ttl = ttl.unwrap_or_default();
             pieces[0].leases.push(LeaseGrantRequest { id, ttl });
         }

@@ -222,7 +222,9 @@ struct ChangeReplay<'e> {
     target: RecoveryTarget,
     /// Whether all changes up to the target are applied.
     is_reached: bool,
-    /// The last revision to restore.
+    /// The last revision to restore. It is `i64::MAX` if the target is the end of the archive. If
+    /// the target is a time, it begins as the last revision of that time's span, and is lowered at
+    /// the first change after that time.
     end: i64,
     /// If the target is a time, the revision with which the span of that time begins; otherwise
     /// that of the snapshot. The changes up to this revision are applied whatever their times are.
@@ -320,6 +322,8 @@ impl<'e> ChangeReplay<'e> {
     /// the target time. Returns `Break` if no further piece is needed.
     fn add_later_piece(&mut self, mut piece: Piece) -> ControlFlow<()> {
         let is_time = matches!(self.target, RecoveryTarget::Time(_));
+        // A compaction counts only if the target is a time, and the piece was recorded up to that
+        // time and directly after the restored changes.
         if is_time && !self.is_after_target_time(&piece) && piece.previous_revision <= self.last {
             self.compact_revision = self.compact_revision.max(piece.compact_revision);
         }
@@ -420,6 +424,7 @@ impl<'e> ChangeReplay<'e> {
             return;
         }
 
+        // A remaining TTL of 0 means that the lease has no checkpoint.
         let remaining = 0;
         put_lease(&mut self.batch, Lease { id, ttl, remaining });
     }

@@ -196,6 +196,8 @@ pub fn select<'c>(histories: &[History<'c>], target: Target) -> anyhow::Result<S
 fn find<'c>(history: &History<'c>, number: usize, target: Target) -> Option<Selection<'c>> {
     let mut span = None;
     let part = match target.point {
+        // The end of a superseded history is not the newest state, so it is selected only if the
+        // user names that history.
         RecoveryTarget::End if history.is_superseded && target.history.is_none() => return None,
         RecoveryTarget::End => *history.parts.last()?,
         RecoveryTarget::Revision(revision) => *history.parts.iter().rfind(|part| {

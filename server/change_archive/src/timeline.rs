@@ -160,6 +160,9 @@ impl Timeline {
             if time_ms == self.probed_ms {
                 return None;
             }
+            // There was an interruption if the clock has stepped back, so that this time is well
+            // before both the last probe and the latest time, or if nothing was recorded for too
+            // long.
             let is_stepped_back = self.probed_ms.saturating_sub(time_ms) > PRECISION_MS;
             if (is_stepped_back && self.is_long_before(time_ms)) || self.is_after_silence(time_ms) {
                 self.knowledge = Knowledge::Nothing;

@@ -1,9 +1,12 @@
 //! Removes from the spans of one history the times that a step of the clock has made ambiguous.
 //! `selection` offers the remaining times as windows.
 //!
-//! A time is ambiguous if the clock has shown it twice, and the cluster had two different revisions
-//! at it. Both spans then lose that time, except after a step of at most [`PRECISION_MS`], when the
-//! span with the earlier state keeps it.
+//! A time is ambiguous if the clock has stepped back and so has shown it twice, and the cluster had
+//! two different revisions at it. Both spans then lose that time.
+//!
+//! The exception is a step of at most [`PRECISION_MS`], the three seconds to which the times of an
+//! archive are accurate anyway. The span with the lower revisions then keeps the time, because its
+//! state is too old by no more than that.
 
 use std::ops::RangeInclusive;
 
@@ -20,12 +23,15 @@ pub(crate) fn unambiguous_times(spans: &[Span]) -> Vec<Vec<RangeInclusive<i64>>>
     for (rank, &one) in order.iter().enumerate() {
         let is_overlapping = |other: &&usize| spans[**other].from_ms <= spans[one].until_ms;
         for &other in order[rank + 1..].iter().take_while(is_overlapping) {
+            // `earlier` and `later` are ordered by their revisions, not by their times.
             let [earlier, later] = if spans[one].last_revision <= spans[other].first_revision {
                 [one, other]
             } else if spans[other].last_revision <= spans[one].first_revision {
                 [other, one]
             } else {
-                // Two archivers have received the same changes, so they ran at the same time.
+                // The revisions overlap, too, so two archivers have received the same changes. The
+                // times then overlap because both ran at once, not because the clock has stepped,
+                // and neither span loses any.
                 continue;
             };
 
@@ -46,7 +52,9 @@ pub(crate) fn unambiguous_times(spans: &[Span]) -> Vec<Vec<RangeInclusive<i64>>>
 /// Times at which two spans have different revisions.
 struct Conflict {
     times: RangeInclusive<i64>,
-    /// By how much the clock must at least have gone back.
+    /// By how much the clock must at least have gone back. That is the last time of `earlier` minus
+    /// the first time of `later`. If the spans share a revision, the two times are a change of one
+    /// span and the facing end of the other.
     step_ms: i64,
 }
 
@@ -55,6 +63,7 @@ struct Conflict {
 fn find_conflicts(earlier: &Span, later: &Span) -> Vec<Conflict> {
     let from_ms = earlier.from_ms.max(later.from_ms);
     let until_ms = earlier.until_ms.min(later.until_ms);
+    // The spans share no revision, so they disagree at all their common times.
     if earlier.last_revision < later.first_revision {
         return vec![Conflict {
             times: from_ms..=until_ms,
@@ -63,7 +72,8 @@ fn find_conflicts(earlier: &Span, later: &Span) -> Vec<Conflict> {
     }
 
     // The spans share one revision. They agree after the last change of `earlier`, and before the
-    // first change of `later`.
+    // first change of `later`. A span without a change has `None` for these times. It has the
+    // shared revision throughout, and so adds no conflict.
     let mut conflicts = Vec::new();
     if let Some(changed_ms) = earlier.last_change_ms {
         conflicts.push(Conflict {

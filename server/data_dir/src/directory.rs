@@ -354,6 +354,8 @@ fn reject_etcd_data(location: &Location, member: &Path) -> Result<(), Error> {
         collect(log, |name| name.ends_with(".wal") && name.contains('-'))?;
     }
 
+    // The error names the directory that has the files. If they are in a `member` that is also
+    // MetaStore's, it says that there are two stores.
     match found.first() {
         None => Ok(()),
         Some(first) if first.starts_with(member) && DataDirectory::exists(&location.directory) => {

@@ -116,8 +116,9 @@ impl EtcdDirectory {
             }
             State::Started => {
                 layout.move_inside()?.clone_into(&mut directory);
-                // The files of a restore are recognized by the time of their log, which a copy of
-                // the directory can have changed.
+                // A second restore by etcdutl differs from the first only in the modification time
+                // of its log. Copying the directory can have changed that time, so it is recorded
+                // again.
                 if stores.facts.etcd == EtcdData::Unchanged
                     && let Err(error) = EtcdFingerprint::update_time(&directory, &files)
                 {
@@ -128,6 +129,8 @@ impl EtcdDirectory {
                     let _ = layout.create_placeholder();
                 }
             }
+            // etcd may have run since the import, or the import is gone. Starting on either store
+            // could lose writes, so a person must choose.
             State::Diverged | State::Unverified { .. } | State::Lost => {
                 return Err(stores.refusal());
             }
@@ -193,6 +196,8 @@ impl EtcdDirectory {
     ) -> anyhow::Result<ImportedEtcd> {
         let state = EtcdState::read(&self.files, min_lease_ttl)?;
 
+        // With `--wal-dir`, MetaStore's log gets a subdirectory of etcd's. If that exists already,
+        // it belongs to an import that is gone.
         let log = self.location.log_directory.as_deref();
         if let Some(log) = log.filter(|log| *log != self.files.wal && log.exists()) {
             bail!(

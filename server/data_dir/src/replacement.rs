@@ -1,6 +1,7 @@
 //! The files of `--auto-repair`: gives a data directory a new, empty member, and keeps the files of
-//! the old one. The process that has consented to a repair calls [`stage`] and restarts. The new
-//! process calls [`finish`] before it opens the directory.
+//! the old one. The process that has consented to a repair calls [`stage`], which prepares the new
+//! member beside the old one, and restarts. The new process calls [`finish`] before it opens the
+//! directory.
 //!
 //! ```text
 //! <data-dir>/restoring/repair/member       the new member, until the next start moves it
@@ -31,7 +32,7 @@ use crate::{Identity, Location};
 
 const STAGED: &str = "repair";
 /// The file beside the new member. It has the name of the repair, and the inode of the old
-/// `member`.
+/// `member`, or 0 if there was none.
 const NAME_FILE: &str = "NAME";
 /// The empty file in `member` that exists while authentication is enabled.
 const AUTH_FILE: &str = "AUTH_ENABLED";
@@ -284,6 +285,8 @@ pub fn stage(location: &Location, identity: &Identity, unix_time: u64) -> anyhow
 /// directory. Returns where the old files are; none if no member is staged.
 pub fn finish(location: &Location) -> anyhow::Result<Option<PathBuf>> {
     let staged = location.directory.join(STAGING_DIR).join(STAGED);
+    // No member is staged, or an earlier call has already moved it to its place. In that case only
+    // its empty staging directory is left to remove.
     if !Identity::exists(&staged) {
         return discard(location).map(|()| None);
     }

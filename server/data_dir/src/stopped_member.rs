@@ -132,6 +132,8 @@ impl Saver<'_> {
         self.has_log_end = self.log.lost_end.is_none() && unreadable.is_empty();
 
         let length = self.log.summary.last.map_or(0, |last| last.index + 1);
+        // The file `OUTDATED` in the state directory can record that the member once had more
+        // entries.
         if has_lost_entries(member.state(), length) {
             self.has_log_end = false;
             self.findings
@@ -187,6 +189,8 @@ impl Saver<'_> {
         )?;
 
         let is_log_enough = self.has_log_end && self.log.has_all_entries();
+        // `known` says what the copied rows contain. It is `None` if no rows are copied, and the
+        // log is applied to an empty state.
         let known = match candidates.first() {
             Some(state) if !is_log_enough => Some(self.copy_readable(state, &*target)?),
             Some(_) => None,
@@ -310,7 +314,8 @@ impl Saver<'_> {
         }
 
         // If the state's position in the log is unknown, entries can be applied twice. So the log
-        // is then only applied if the caller accepts gaps, too.
+        // is then only applied with `AtGap::Continue`, with which the caller also accepts that
+        // entries after a gap are applied. A log that is not applied counts as having lost its end.
         let mut has_end = self.has_log_end;
         let at_gap = self.salvage.unwrap_or(AtGap::Stop);
         let has_position = incomplete.is_none_or(|known| known.has_applied);
@@ -322,6 +327,8 @@ impl Saver<'_> {
             if !has_position {
                 losses.push(Loss::Position);
             }
+            // A gap at index 0 means that the state had nothing from before the log either, such as
+            // restored or imported data.
             if replayed.gaps.first().is_some_and(|(gap, _)| gap.start == 0) {
                 losses.push(Loss::Beginning);
             }
@@ -340,8 +347,8 @@ impl Saver<'_> {
         if !has_end {
             losses.push(Loss::LogEnd(saved.revision));
         }
-        // An empty result is an error. If it has losses and there is no salvage, the caller reports
-        // those instead.
+        // An empty result, with no applied entry and the revision 1 of an empty store, is an error.
+        // If it has losses and there is no salvage, the caller reports those instead.
         ensure!(
             machine.applied().is_some()
                 || saved.revision > 1

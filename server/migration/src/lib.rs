@@ -135,7 +135,7 @@ pub fn migrate(
     };
 
     // Only a snapshot contains the password hashes, so a new one is needed if they may have changed
-    // since the first.
+    // since the first. etcd 3.4 cannot report that (`None`), so it is always asked for a new one.
     let auth_status = call_any_member(source, observe, |source, _| {
         runtime.block_on(source.auth_status())
     })?;
@@ -225,6 +225,7 @@ fn catch_up(
         match observe(Stage::Replicating(changes.complete_through())) {
             MigrationControl::Abort => bail!("interrupted"),
             MigrationControl::Finish if target.is_none() => {
+                // The revision 0 asks for the hash of the newest revision.
                 match runtime.block_on(source.hash_kv(0)) {
                     Ok(hash) => target = Some(hash),
                     Err(error) => retries.next_member(source, error, observe)?,
@@ -259,6 +260,7 @@ fn catch_up(
                 let mut batch = Batch::new();
                 changes.apply_response(&response, &mut batch)?;
                 engine.write(&batch)?;
+                // The watch makes progress, so earlier errors no longer count.
                 if !response.events.is_empty() {
                     retries = Retries::default();
                 }

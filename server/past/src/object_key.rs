@@ -32,6 +32,8 @@ impl Roots {
         let Some(root) = key.strip_suffix(SYSTEM_NAMESPACE) else {
             return;
         };
+        // An encrypted value cannot be checked, but its prefix shows that Kubernetes has written
+        // it.
         let is_namespace = match metadata::decode(value) {
             Ok(metadata) => metadata.kind == "Namespace",
             Err(Unreadable::Encrypted) => true,

@@ -140,6 +140,7 @@ impl Versions {
         self.value_bytes += kept_bytes(&version);
         self.newest.push_back(version);
 
+        // The limit of size never drops the newest version, however large its value is.
         while self.newest.len() > self.limit
             || (self.newest.len() > 1 && self.value_bytes > MAX_VALUE_BYTES)
         {

@@ -280,8 +280,6 @@ impl<E: Entry> Wal<E> {
         let mut view = self.shared.view.write();
         if view.log_summary.committed == Some(at) {
             return Ok(());
-            // The files still have the truncated entries, so the entries that replace them must
-            // stay in the cache until they are written.
         }
         self.shared.check_not_failed()?;
         view.log_summary.assert_can_commit(at);
@@ -302,6 +300,8 @@ impl<E: Entry> Wal<E> {
         view.log_summary.assert_can_truncate_from(next);
         view.log_summary.truncate_after(after.map(|at| at.index));
         view.cache.truncate(next);
+        // The files still have the truncated entries, so the entries that replace them must stay in
+        // the cache until they are written.
         view.written_end = view.written_end.min(next);
         view.truncations += 1;
         self.shared.queue_lazy(Op::TruncateAfter(after))

@@ -253,7 +253,8 @@ impl SegmentScan {
         while self.reader.bytes_after(at) > 0 {
             let kind = self.reader.classify_sector(at)?;
             // A header at `offset` itself is that of the torn record. Any later header of this log
-            // shows that the log went on.
+            // shows that the log went on. Before the segment's first record the log's number is
+            // unknown, so every header counts. So does a record of a later format.
             let follows = match kind {
                 SectorKind::Record(header) => {
                     at > self.offset && (self.sequence.is_none() || header.log == self.log)
@@ -397,7 +398,8 @@ impl SegmentScan {
 }
 
 /// Sets the purged position to where the existing segments start. Segments are deleted before the
-/// record of the purge is written, so segments that are missing at the start have been purged.
+/// record of the purge is written, so segments that are missing at the start have been purged. Also
+/// limits the committed position to the last position of the log.
 fn advance_purged(log_summary: &mut LogSummary, locations: &SparseIndex) {
     // The floor is the entry before the first one that has a location. If no entry has one, or the
     // summary has no entries, everything up to the last position is purged.

@@ -103,13 +103,17 @@ impl<E: Entry> Wal<E> {
         let has_space = self.space() == LogSpace::Available;
         let mut view = self.shared.view.write();
         let newest = view.segments.back()?;
+        // On a full disk the log stays in the damaged segment, because the writer could have to
+        // wait for the next one.
         if newest.file.id == id && has_space {
             self.shared.retired_segment.store(id, Relaxed);
             // This wakes the writer, which then begins the next segment.
             self.on_all_durable(Box::new(drop)).ok()?;
         }
 
-        // Until the next segment has its first record, only this one has the vote.
+        // The damaged segment must stay while the log is still in it, and until the next segment
+        // has its first record (`end` is 0 before that). Until then only the damaged one has the
+        // vote.
         if newest.file.id == id || newest.end == 0 {
             return None;
         }

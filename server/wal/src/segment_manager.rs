@@ -104,6 +104,8 @@ impl SegmentManager {
                 return Ok(file);
             }
 
+            // A failure to prepare the segment ends the wait, unless only a file descriptor is
+            // lacking.
             if let Some(error) = &state.failed {
                 let is_temporary = error.lacks_descriptor() && !state.closing;
                 if !is_temporary || since.elapsed() > DESCRIPTOR_WAIT {

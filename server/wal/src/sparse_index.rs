@@ -1,11 +1,11 @@
-//! A sparse index from an entry's index to its location in a segment. The writer and recovery fill
-//! it, and reads from the files begin at its locations.
+//! The sparse index, which finds the location of an entry in a segment from the entry's index in
+//! the log. The writer and recovery fill it, and reads from the files begin at its locations.
 //!
 //! It has one location for about every 16 KiB of log, so that a gibibyte of log needs less than two
 //! mebibytes of memory. An entry between two locations is found by reading on from the first of
-//! them. After a truncation and at the start of a segment, the next entry in the files is not the
-//! next entry of the log. There the index has an additional location, so reading on never returns a
-//! truncated entry.
+//! them. Reading on does not get into the next segment, and after a truncation it would meet the
+//! truncated entries, which are still in the file. So the first entry of a segment, and the first
+//! one after a truncation, always have a location of their own.
 
 use std::collections::VecDeque;
 
@@ -18,7 +18,8 @@ pub(super) struct EntryLocation {
     pub(super) segment: u64,
     /// The offset in the segment at which the encoded entry starts.
     pub(super) offset: u32,
-    /// The offset at which the body of the entry's record ends.
+    /// The offset at which the body of the entry's record ends. The body has the ops of the record.
+    /// At its end, a read skips the padding and the header of the next record.
     pub(super) body_end: u32,
     /// The key of the mask, which is a pseudo-random sequence that was combined with the body of
     /// that record by XOR, and that a reader must remove; 0 for none.
@@ -29,8 +30,8 @@ pub(super) struct EntryLocation {
 #[derive(Debug, Default)]
 pub(super) struct SparseIndex {
     list: VecDeque<EntryLocation>,
-    /// The index that reading on from the last location would reach; none if the next entry needs a
-    /// location of its own.
+    /// The index of the entry that reading on from the last location would reach next; none if the
+    /// next entry needs a location of its own.
     next: Option<u64>,
 }
 
@@ -63,7 +64,9 @@ impl SparseIndex {
         self.list.into_iter()
     }
 
-    /// Removes the entries after `index`, or all entries if it is none.
+    /// Removes the locations of the entries after `index`, or all locations if it is none. Reading
+    /// on from the last location could still reach truncated entries, so a read must end with the
+    /// log.
     pub(super) fn truncate_after(&mut self, index: Option<u64>) {
         self.remove_from(index.map_or(0, |index| index + 1));
         self.next = None;

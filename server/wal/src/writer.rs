@@ -226,6 +226,8 @@ impl<E: Entry> Writer<E> {
         let body_end = self.cursor.offset + (HEADER_BYTES as u64) + u64::from(header.body_bytes);
         self.cursor.offset += self.buffer.len() as u64;
         self.cursor.sequence += 1;
+        // The first record of a segment is now durable, so the mark of the log moves to this
+        // segment. Without syncs nothing is known to be durable, so the mark stays.
         if place.offset == 0 && self.shared.options.fsync {
             self.cursor.mark_segment(&self.shared.directory);
         }

@@ -138,8 +138,8 @@ impl ClusterChanges<'_> {
     ///
     /// Usually the error is `Unverifiable`, which only ends the archive. But a cluster with another
     /// id may never have had the backup's data. The error is then `Diverged`, so that the retention
-    /// keeps the backup as a last copy. That does not apply if the cluster's revision is so far
-    /// ahead that a restore must have raised it.
+    /// keeps the backup as a last copy. The error stays `Unverifiable` if the cluster's revision is
+    /// so far ahead that a restore must have raised it.
     async fn judge_unverifiable(
         &self,
         archived: i64,
@@ -225,6 +225,8 @@ impl ChangeSource for ClusterChanges<'_> {
             .run_until_cancelled(self.hash_kv(archived));
         let hash = match hash.await.context("the process stops")? {
             Err(error) if is_out_of_range(&error) => {
+                // "Out of range" cannot mean a future revision here, because the archiver has
+                // already checked that the cluster has reached `archived`.
                 let message = format!("the cluster has compacted revision {archived}");
                 return Err(self.judge_unverifiable(archived, message).await?.into());
             }
@@ -270,6 +272,7 @@ impl ChangeSource for ClusterChanges<'_> {
         if self.final_hash == FinalHash::Never {
             return None;
         }
+        // The revision 0 asks for the hash of the newest revision.
         let send = async |client: &SourceCluster| client.hash_kv(0).await;
         let hash = self.connection.call(FINAL_HASH_TIMEOUT, send);
         self.request.exit.run_until_cancelled(hash).await?.ok()

@@ -48,6 +48,7 @@ pub(super) fn check_log_path(
         return Err(Error::OtherLog(log.to_owned()));
     }
 
+    // The path is accepted if the marker file records no path yet, or if there is a segment.
     if former.is_none() || has_segment(log)? {
         return Ok(());
     }

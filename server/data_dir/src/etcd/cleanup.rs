@@ -136,6 +136,7 @@ pub fn revert_import(data_dir: &Path, wal_dir: Option<&Path>) -> anyhow::Result<
         ..
     } = &stores;
 
+    // A return is possible only if etcd still has its database and its log.
     let can_return = match stores.state() {
         State::Native => false,
         // `member` was deleted, so that etcd can join as a new member. Only the fence beside it is

@@ -146,6 +146,8 @@ impl EtcdState {
                 })
             })?;
             engine.write(&rows)?;
+            // Two restores with the same flags have the same IDs, so a restored member needs an
+            // origin that tells them apart.
             if self.is_restored {
                 write_origin(engine, applied)?;
             }

@@ -42,6 +42,8 @@ impl Stores {
         let recorded = import.and_then(recorded_wal_dir);
         let files = EtcdFiles::of(&layout, wal_dir.or(recorded.as_deref()));
 
+        // With an import, etcd's files are compared with those that were imported. Without one, it
+        // only matters whether they exist, and whether etcdutl has just restored them.
         let etcd = match import {
             Some(import) if files.database().exists() => EtcdFingerprint::compare(import, &files),
             None if !is_native && files.exist()? => {

@@ -173,6 +173,8 @@ impl SalvagedLog {
         record: &VerifiedRecord,
     ) -> Result<(), &'static str> {
         let header = record.header;
+        // Records are numbered consecutively. A jump shows lost records, unless corruption has
+        // already been noted for them.
         match self.last_record {
             Some(last) if header.sequence <= last.sequence => {
                 return Err("a copy of an earlier record");
@@ -225,6 +227,8 @@ impl SalvagedLog {
                 Op::Purge(at) => self.summary.purge(at),
                 Op::Committed(at) => {
                     self.summary.committed = Some(at);
+                    // The log has reached the committed position, even if the record of that entry
+                    // is lost.
                     self.summary.last = self.summary.last.max(Some(at));
                 }
             }
