@@ -130,6 +130,8 @@ pub(crate) async fn run_controller(
 /// Runs one pass for a cluster, if one is due. A periodic pass of an idle cluster ends early if a
 /// cheap check shows that nothing has changed.
 async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Result<Action, Error> {
+    // `start` says why the pass is due, or how long to pause if it is not. `Trigger::Resync` is a
+    // periodic pass, and has what the last pass noted about the idle cluster.
     let trigger = match context.reconcile_cache.start(&object, Instant::now()) {
         Ok(trigger) => trigger,
         Err(pause) => return Ok(Action::requeue(pause)),
@@ -158,8 +160,9 @@ async fn is_idle(context: &Context, last: &IdleAccess) -> bool {
 }
 
 /// Issues the users' certificates, and applies the requested users and roles if a quorum responds.
-/// Without `auth.enabled` it disables authentication instead. If everything was already as
-/// requested, it returns the state with which the next periodic pass compares.
+/// Without `auth.enabled` it disables authentication instead. In a paused or hibernated cluster it
+/// does not call the members. If everything was already as requested, it returns the state with
+/// which the next periodic pass compares. `None` means that the next pass must be a full one.
 async fn reconcile_access(
     context: &Context,
     object: &MetaStoreCluster,
@@ -337,6 +340,8 @@ async fn sync_access(
         );
     }
 
+    // Another client has changed users or roles since they were read. So it is not certain that
+    // root and the operator's user are as planned, and authentication is not enabled in this pass.
     if call_errors.has_concurrent_changes {
         let error = "another client is changing users";
         return Err(Error::Essential(error.to_owned()));

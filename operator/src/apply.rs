@@ -2,7 +2,8 @@
 //! clusters calls [`execute_writes`] for the objects and certificates that it maintains, and
 //! [`execute_step`] for at most one step.
 //!
-//! Each request names the UID or version of its object, so that an outdated step changes nothing.
+//! A step that changes or deletes a member's pod, a claim or the StatefulSet names the UID or
+//! version of that object in its request, so that an outdated step changes nothing.
 
 mod certificates;
 mod claims;
@@ -120,6 +121,7 @@ pub(crate) async fn execute_step(pass: &Pass<'_>, step: &Step) -> Result<(), Err
         // This ends a migration: its pod learns that the clients of the source are stopped.
         Step::SwitchOver { pod } => restore::switch_over(pass, pod).await?,
         Step::RecordRestoredVolume { volume } => {
+            // The initial data of a new cluster is always on the volume of the first member.
             volume_records::record_volume(pass, 0, volume).await?;
         }
         Step::TryRestore { incarnation } => {

@@ -181,14 +181,16 @@ async fn maintain_job(
     };
     let namespace = backup.namespace().unwrap_or_default();
     change_job(context.client.clone(), &namespace, &change).await?;
-    // A deleted Job was created for an earlier spec, so its result must not be reported.
+    // A deleted Job was created for an earlier spec, so its result must not be reported. The
+    // default is the state of a Job that has no result yet.
     Ok(match change.action {
         JobAction::Delete => BackupJob::default(),
         _ => job,
     })
 }
 
-/// Creates the Job. The inner error says why the backup has not started.
+/// Creates the Job, and returns the state of a Job that has no result yet. The inner error says why
+/// the backup has not started.
 async fn start_job(
     backup: &MetaStoreBackup,
     original: Option<&BackupFile>,

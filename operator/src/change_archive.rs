@@ -185,6 +185,7 @@ async fn archive_end_reason(
         return Ok(Some("the backup failed".into()));
     }
 
+    // A backup without a schedule has no successor, so only the two causes above end its archive.
     let Some(name) = backup.labels().get(SCHEDULE_LABEL) else {
         return Ok(None);
     };
@@ -206,6 +207,8 @@ async fn archive_end_reason(
     if states.iter().all(|state| state.name != backup_name) {
         return Ok(Some(format!("the schedule {name} has later backups")));
     }
+    // The successor is a later, successful backup. Usually its own archive must be running before
+    // it takes over.
     let successor = succeeding_backup(&states, &backup_name);
     Ok(successor.map(|later| format!("{} has taken over", later.name)))
 }

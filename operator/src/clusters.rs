@@ -149,6 +149,7 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
     }
 
     let started = Instant::now();
+    // `start` says why the pass is due, or how long to pause if it is not.
     let trigger = match context.reconcile_cache.start(&object, started) {
         Ok(trigger) => trigger,
         Err(pause) => return Ok(Action::requeue(pause)),
@@ -158,6 +159,8 @@ async fn reconcile(object: Arc<MetaStoreCluster>, context: Arc<Context>) -> Resu
         .reconcile_started(&namespace, &name, unix_seconds());
     context.metrics.clusters.set_conditions(&object);
 
+    // `Resync` is a periodic pass of a cluster that was idle. `idle` is the pause until the next
+    // pass if the cluster still is, and `None` if it needs a full pass.
     let idle = match trigger {
         Trigger::Resync(last) => idle::check_idle(&context, &object, last).await?,
         Trigger::Change => None,

@@ -215,8 +215,8 @@ impl MemberClient {
     }
 
     /// Sends a request to the members one by one, each over a new connection. It moves on to the
-    /// next member only if one is unreachable or a learner. Any other error is the cluster's
-    /// answer, and is returned.
+    /// next member only if one is unreachable, does not respond in time, or is a learner. Any other
+    /// error is the cluster's answer, and is returned.
     async fn call_each<T, F: Future<Output = Result<T, Status>>>(
         &self,
         timeout: Duration,
@@ -300,8 +300,8 @@ pub(crate) fn address(url: &str) -> String {
     )
 }
 
-/// Returns whether another member may be able to respond, because this one is unreachable or a
-/// learner.
+/// Returns whether another member may be able to respond, because this one is unreachable, has not
+/// responded in time, or is a learner.
 fn should_try_next(status: &Status) -> bool {
     let unreachable = [Code::Unavailable, Code::DeadlineExceeded, Code::Cancelled];
     unreachable.contains(&status.code()) || status.message() == LEARNER_ERROR

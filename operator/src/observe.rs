@@ -147,12 +147,15 @@ pub(crate) async fn observe(
     let ordinals = member_ordinals(&pods, &terminating, &record);
     let responses = query_members(reader, &mut cluster, ordinals.clone(), &record, tls).await;
     let has_quorum = responses.list.is_some();
+    // `responses.members` is the client for the members, and `responses.named` is their list.
     let quorum = has_quorum.then_some(&responses.members);
     observe_template(&mut cluster, set.as_ref(), &pods, &record, quorum).await;
     let maintenance = observe_maintenance(object, &cluster, &responses).await;
 
     let restore_jobs = restore_jobs(reader, &cluster, &record, &tasks).await?;
     let task = active_task(&tasks).map(task_state);
+    // A task requests a survivor only if it is a confirmed recovery that has started, and no dry
+    // run.
     let survivor = |task: &_| recover_quorum::requested_survivor(&cluster, task);
 
     // `silent` has the members whose last log entries are needed, because the cluster has lost its
@@ -185,7 +188,8 @@ pub(crate) async fn observe(
         cluster,
     };
 
-    // The remaining parts need the observation so far, and complete it.
+    // The remaining parts need the observation so far, and complete it. That includes `nodes` and
+    // `actual_domain`, which are still `None`.
     let mut observed = with_rollout_record(observed, object, set.as_ref(), &pods);
     observe_nodes(reader, &mut observed, set.as_ref(), &pods, &workload.claims).await?;
     observe_causes(reader, &mut observed, &pods, &workload.claims).await;

@@ -111,9 +111,10 @@ async fn reconcile(
     let copy_states: Vec<_> = copies.iter().map(to_scheduled_backup).collect();
     let all_states: [&[ScheduledBackup]; 2] = [&states, &copy_states];
 
-    // `condition` becomes `BackupHealthy`. It starts from the results of the backups, and the
-    // problems that are found below replace it. `rejection` is a write that the API server has
-    // rejected.
+    // `condition` becomes `BackupHealthy`. It starts from the results of the backups, with the
+    // cause if one of them cannot start, and the problems that are found below replace it.
+    // `rejection` is a write that the API server has rejected, and `invalid` the error of an
+    // invalid cron expression.
     let mut status = schedule.status.clone().unwrap_or_default();
     let condition = schedule_condition(&states, now.as_second());
     let mut condition = with_blocked_backup(condition, backups.iter().chain(&copies));
@@ -137,6 +138,8 @@ async fn reconcile(
         }
     }
 
+    // A problem of the change archive, and below a failure of the copies, replaces the condition
+    // only if that reports no failure yet.
     let is_continuous = schedule.spec.continuous.is_some() && !schedule.spec.suspended;
     if is_continuous && condition.status != Some(false) {
         condition = change_archive::archive_warning(&states, now.as_second()).unwrap_or(condition);
@@ -154,7 +157,8 @@ async fn reconcile(
         }
     }
 
-    // A superseded backup has no file, so no Job is started for it.
+    // A superseded backup has no file, so it needs no Job that deletes one. `delete_superseded`
+    // deletes its object.
     expired.retain(|backup| !is_superseded(&schedule, backup));
     let deletions = delete_expired(&schedule, expired, &all, all_states, &context).await?;
     if deletions.is_in_progress {
@@ -209,6 +213,7 @@ async fn copy_next(
     backups: &[MetaStoreBackup],
     [states, copy_states]: [&[ScheduledBackup]; 2],
 ) -> kube::Result<Option<ConditionUpdate>> {
+    // This is the newest successful backup, unless it has a copy already or a copy is running.
     let next = copies::next(states, copy_states);
     if schedule.spec.suspended {
         return Ok(None);
@@ -275,18 +280,21 @@ fn due_backup(
     if schedule.spec.suspended {
         return None;
     }
+    // `retry_time` has a result if the last backup is superseded, and no other one is running.
     if let Some(time) = retry_time(schedule, backups, now) {
         return Some((time, 0));
     }
 
     let backups: &[_] = &backups.iter().map(to_scheduled_backup).collect::<Vec<_>>();
-    // One backup makes up for all missed times, after the previous one has finished.
+    // One backup makes up for all missed times, after the previous one has finished. `succeeded` is
+    // `None` for a backup that has not finished.
     let is_due = next <= now && backups.iter().all(|backup| backup.succeeded.is_some());
     if is_due {
         return Some((next, 0));
     }
 
-    // Only a schedule with a change archive needs replacements.
+    // Only a schedule with a change archive needs replacements, and it needs none while changes are
+    // archived or a backup is running.
     schedule.spec.continuous.as_ref()?;
     let due_at = change_archive::replacement_due_at(backups)?;
     if due_at > now {

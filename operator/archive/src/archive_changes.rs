@@ -105,7 +105,8 @@ pub(crate) async fn archive_changes(
 pub(crate) fn check(scratch: &Path) -> anyhow::Result<String> {
     let path = scratch.join(HEARTBEAT_FILE);
     let every = fs::read_to_string(&path).context("no changes are archived yet")?;
-    // The file is empty while it is written.
+    // The file is empty while it is written. The number then counts as 0, which does no harm,
+    // because the file is new.
     let every = every.parse::<u64>().unwrap_or_default();
 
     let age = fs::metadata(path)?
@@ -184,9 +185,10 @@ pub(crate) async fn store(
     wait_for_exit(child, last_message.await?).await
 }
 
-/// Uploads every complete file whose name comes after `last`, and advances `last`.
-/// `metastore follow` gives a file the suffix `.changes` when it is complete. Each upload deletes
-/// the local file before it, so only the last uploaded file is kept in the local directory.
+/// Uploads every complete file whose name comes after `last`, and advances `last`, which is `None`
+/// while the archive has no file. `metastore follow` gives a file the suffix `.changes` when it is
+/// complete. After each upload the preceding local file is deleted, so of the uploaded files only
+/// the last one is kept in the local directory.
 async fn upload_completed(
     directory: &Path,
     changes: &ChangeArchive,

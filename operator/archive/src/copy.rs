@@ -51,13 +51,13 @@ pub(crate) async fn download(args: &DownloadArgs, scratch: &Path) -> anyhow::Res
     Ok(format!("{} bytes", digest.bytes))
 }
 
-/// Uploads the downloaded backup to its new location. Returns the description of the file as JSON,
-/// like the command `save`, but without a hash of the keys.
+/// Uploads the downloaded backup to its new location. Returns the revision, size and SHA-256 of the
+/// file as JSON (`SavedBackup`), like the command `save`, but without a hash of the keys.
 pub(crate) async fn upload(location: &LocationArgs, scratch: &Path) -> anyhow::Result<String> {
     let downloaded = downloaded_backup(scratch);
     let digest = copy(&downloaded, location).await?;
 
-    // The description has the revision and the version, which only the decompressed snapshot shows.
+    // The result has the revision and the version, which only the decompressed snapshot shows.
     let snapshot = scratch.join("snapshot.db");
     downloaded.open()?.read(&snapshot).await?;
     let content = snapshot_status(&snapshot).await?;

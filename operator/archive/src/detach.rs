@@ -25,6 +25,8 @@ pub(crate) struct DetachArgs {
 
 /// Creates the new data, unless an earlier attempt has completed it. Returns the volume's ID.
 pub(crate) async fn detach(args: &DetachArgs, scratch: &Path) -> anyhow::Result<String> {
+    // `pending_directory` returns the directory for the new data, or `None` if that data is
+    // complete.
     if let Some(data) = pending_directory(&args.volume, args.incarnation)? {
         let snapshot = scratch.join("copy.db");
         metastore::save(&args.volume.join(DATA_DIR), &snapshot).await?;

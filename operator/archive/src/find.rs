@@ -116,6 +116,7 @@ fn newest(
     before: Option<i64>,
 ) -> anyhow::Result<(u32, String)> {
     let count = files.len();
+    // These files are readable, but their header names no cluster.
     let unknown = files.iter().filter(|file| file.header == Ok(None)).count();
     let backups = files.iter().filter_map(|file| {
         let header = file.header.as_ref().ok()?.as_ref()?;

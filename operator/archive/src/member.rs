@@ -90,7 +90,8 @@ pub(crate) async fn choose_member(cluster: &ClusterArgs) -> anyhow::Result<Membe
 
 /// Returns a key that sorts the preferred member first. In order of importance, that member has no
 /// damage, is no learner, is at most `MAX_FOLLOWER_LAG` entries behind the `newest` committed
-/// entry, and is not the leader.
+/// entry, and is not the leader. Each field of the key is one of these drawbacks, and `false` sorts
+/// first.
 fn rank(status: &StatusResponse, newest: u64) -> (bool, bool, bool, bool) {
     let id = status.header.as_ref().map(|header| header.member_id);
     let is_behind = status.applied_position() + MAX_FOLLOWER_LAG < newest;

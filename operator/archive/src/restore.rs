@@ -18,8 +18,9 @@ pub(crate) const DATA_DIR: &str = "data";
 const IDENTITY_FILE: &str = "data/member/IDENTITY";
 /// File with the volume's own ID, which `metastore-volume` has written.
 const VOLUME_ID_FILE: &str = "VOLUME";
-/// The marker: a file that says for which cluster the volume is being filled, and from which
-/// source. It contains the argument `--cluster`.
+/// A file that says for which cluster the volume is being filled, and from which source. It
+/// contains the argument `--cluster`. This crate calls it the marker; it is unrelated to the marker
+/// files of the server.
 const RESTORED_MARKER: &str = "RESTORED";
 
 /// Restore a backup into the volume of a new cluster's first member.
@@ -50,8 +51,8 @@ pub(crate) async fn restore_into_volume(
     Ok(id)
 }
 
-/// Returns the random ID that `metastore-volume` has given the volume. The operator records it, in
-/// order to know which volume has the data.
+/// Returns the random ID that the init container (`metastore-volume`) has given the volume. The
+/// operator records it, in order to know which volume has the data.
 pub(crate) fn volume_id(volume: &Path) -> anyhow::Result<String> {
     let id = fs::read_to_string(volume.join(VOLUME_ID_FILE)).context("the volume's id")?;
     Ok(id.trim().to_owned())

@@ -47,7 +47,7 @@ pub(crate) struct SaveArgs {
     location: LocationArgs,
 }
 
-/// Description of the written file.
+/// The description of a backup: the facts about the written file that the command reports as JSON.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct SavedBackup {
@@ -92,6 +92,8 @@ pub(crate) struct KeysHash {
 pub(crate) async fn save_backup(args: &SaveArgs, scratch: &Path) -> anyhow::Result<String> {
     let location = args.location.open()?;
     let member = choose_member(&args.cluster).await?;
+    // This is the size of the backup's file if an interrupted run has written it, and otherwise
+    // `None`.
     let former = location.sync_existing().await?;
 
     let source_cluster = args.source_cluster.as_deref();

@@ -36,6 +36,8 @@ pub(crate) async fn verify_backup(
     );
 
     let trial = TrialMember::start(&copy, scratch).await?;
+    // `save` has noted no hash if its requests for one have failed. The backup has then only been
+    // shown to restore.
     let Some(expected) = &saved.hash else {
         return Ok(unverifiable_result());
     };

@@ -113,6 +113,8 @@ impl TrackedObject for MetaStoreCluster {
             return Progress::default();
         };
 
+        // `AsWanted` means that the operator has nothing left to do. With any reason other than
+        // these two, the rollout is not over (`None`).
         let succeeded = if progress.reason == Reason::RolloutFailed.name() {
             Some(false)
         } else if progress.reason == Reason::AsWanted.name() {

@@ -116,6 +116,8 @@ impl UserCertificates {
             Some(_) => user.name_any(),
             None => secret.clone(),
         };
+        // This fails if the cluster cannot issue the certificate, for example because all its
+        // certificates come from `tls.secrets`, or because the user name is reserved.
         let desired = user_certificate(cluster, user.user_name(), &name).map_err(Error::Unready)?;
 
         let namespace = other_namespace.unwrap_or(&cluster.namespace);

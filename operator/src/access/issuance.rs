@@ -73,7 +73,8 @@ impl Issuance<'_> {
     pub(super) async fn run(&self, stored: &mut ApplicationSecrets) -> Result<(), Error> {
         let existing = self.existing.as_ref();
         // A Secret in another namespace needs an annotation that allows the change. One in the
-        // user's namespace must belong to the user.
+        // user's namespace must belong to the user. If it is the user's, and has only lost its
+        // owner in a restore of Kubernetes objects, it gets that owner back.
         if self.user.application_namespace().is_some() {
             check_consent(self.user, existing).map_err(Error::Unready)?;
         } else if let Some(restored) = existing.filter(|existing| self.is_restored(existing)) {
@@ -95,7 +96,9 @@ impl Issuance<'_> {
         }
     }
 
-    /// Returns a new certificate of the operator's CA; `None` if the current one is valid.
+    /// Returns the Secret with a new certificate of the operator's CA; `None` if the current one
+    /// can stay. `is_still_valid` decides that by its remaining lifetime and, unless the cluster is
+    /// paused, by its names, key and CA.
     fn sign(&self) -> Result<Option<Secret>, Error> {
         let desired = &self.desired;
         let cluster = self.issuer.cluster;

@@ -145,6 +145,8 @@ impl AccessObjects {
             let name = user.user_name();
             let rejection = call_errors.users.get(name).map(String::as_str);
             let missing = missing_roles.get(name).map_or(&[][..], Vec::as_slice);
+            // No object can define root or the operator's own user, so an object with one of these
+            // names is reported as without effect.
             let condition = match logins.by_user.get(name) {
                 Some(login) if name != ROOT_NAME && name != operator => {
                     user_condition(login, missing, rejection)

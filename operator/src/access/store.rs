@@ -218,7 +218,8 @@ impl AccessClient {
     }
 
     /// Sets a password, and returns whether that was necessary. Setting a password invalidates the
-    /// user's tokens, so a correct one is not set again.
+    /// user's tokens, so a correct one is not set again. Only a login shows that it is correct, and
+    /// that needs authentication to be enabled. Otherwise the password is always set.
     async fn set_password(&mut self, name: String, password: String) -> Result<bool, Status> {
         let request = AuthenticateRequest {
             name: name.clone(),

@@ -54,6 +54,7 @@ pub(crate) async fn renew_operator_certificate(
     let Some(desired) = outdated.next() else {
         return Ok(());
     };
+    // There is no CA if it has not been created yet, or if the certificates have another issuer.
     if tls.ca(desired.ca_kind).is_none() {
         return Ok(());
     }

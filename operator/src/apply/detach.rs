@@ -33,7 +33,8 @@ pub(super) async fn prepare_detach(pass: &Pass<'_>, incarnation: i64) -> Result<
 /// is simply repeated.
 pub(super) async fn detach_volumes(pass: &Pass<'_>) -> Result<(), Error> {
     let observed = pass.observed();
-    // The claims are marked last. Once one of them is, `is_copy` is false, and a repeated step only
+    // `is_copy` says that the cluster has copied volumes, and no volume or member of its own. The
+    // claims are marked last. Once one of them is, `is_copy` is false, and a repeated step only
     // marks the others.
     if is_copy(observed) {
         // A copied StatefulSet has the URLs of the original in its flags. So it gets the template

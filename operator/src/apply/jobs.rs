@@ -25,6 +25,8 @@ pub(crate) async fn create_job(
     if let Some(rejection) = rejection_of_pod(&client, job).await? {
         let other = with_member_resources(cluster, job);
         let other_rejection = rejection_of_pod(&client, &other).await?;
+        // The member's resources are used if the API server admits that pod. They are also used if
+        // it rejects that pod for another reason, unless the small pod only lacks room in a quota.
         if needs_member_resources(&rejection, other_rejection.as_deref()) {
             return apply(client, &other).await;
         }

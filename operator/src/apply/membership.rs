@@ -39,6 +39,8 @@ pub(super) async fn update_peer_url(
 /// `Outdated`, and the cluster is observed again.
 pub(super) async fn remove(pass: &Pass<'_>, member: MemberId) -> Result<(), Error> {
     let input = pass.outcome.plan_input(pass.observation);
+    // There is no budget to apply if it would stay the same, or if the API server has just rejected
+    // it. Repairs must not wait for it then.
     if let Some(budget) = budget_after_removal(input, member) {
         apply(pass.client(), &budget).await?;
     }
@@ -48,8 +50,9 @@ pub(super) async fn remove(pass: &Pass<'_>, member: MemberId) -> Result<(), Erro
     Ok(pass.observation.members.remove(member).await?)
 }
 
-/// Returns whether a pod has been deleted, or is terminating, since the cluster was observed. The
-/// pod of the `removed` member does not count.
+/// Returns whether a pod has been deleted, or has started to terminate, since the cluster was
+/// observed. The pod of the `removed` member does not count, nor does one that was terminating
+/// already.
 async fn is_pod_missing(pass: &Pass<'_>, removed: MemberId) -> kube::Result<bool> {
     let observed = pass.observed();
     let cluster = pass.cluster();

@@ -67,10 +67,13 @@ pub(crate) async fn execute_writes(
         }
     }
 
-    // The condition of the certificates reports a running CA rotation, and otherwise their state.
+    // The condition of the certificates reports a running CA rotation, and otherwise their state. A
+    // new cluster gets neither certificates nor this condition while other objects have its names
+    // (`needs_certificates`).
     if needs_certificates(observed) {
         let rotations = ca_rotations(cluster, &observation.objects, &rotated);
-        // A rotation is paused while the issuer is being changed.
+        // A rotation does not count as running while the issuer is being changed, while the cluster
+        // is paused, or if a certificate could not be stored.
         let is_rotating = !rotations.is_empty()
             && cluster.issuer_change.phase.is_none()
             && !is_paused(cluster, &outcome.tls.conflicts);

@@ -119,11 +119,14 @@ impl Contest {
         if lease.holder == operator && !lease.is_challenged {
             return LeaseAction::Keep;
         }
+        // This operator is challenged and answers, or the Lease is free.
         if lease.holder == operator || lease.holder.is_empty() {
             self.holder = None;
             return LeaseAction::Take;
         }
 
+        // Another operator holds the Lease. Its silence counts only while there is a challenge,
+        // because without one a holder has no occasion to renew the Lease.
         let silence = self.observe_holder(lease, now);
         if !lease.is_challenged {
             LeaseAction::Challenge

@@ -3,6 +3,7 @@
 //! functions here read the clock, but none sends a request or uses a cache.
 
 pub(super) mod addresses;
+// This finds out whether Kubernetes assigns the IDs of user and group to a cluster's pods.
 pub(super) mod assigned_ids;
 pub(super) mod backup_schedules;
 pub(super) mod certificates;
@@ -13,6 +14,7 @@ pub(super) mod kubelet;
 pub(super) mod local_volume;
 pub(super) mod maintenance;
 pub(super) mod members;
+// This builds the pods and claims that Kubernetes would create next, for dry runs.
 pub(super) mod next_objects;
 pub(super) mod nodes;
 pub(super) mod operator_user;

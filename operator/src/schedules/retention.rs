@@ -164,6 +164,8 @@ pub(super) async fn delete_backup(
         change_job(client.clone(), namespace, &change).await?;
     }
 
+    // The Job has no result until it has ended. Meanwhile the only problem is a cause that keeps it
+    // from starting.
     match job.result {
         None => Ok(job.pending_reason.map(file_problem)),
         Some(Ok(())) => delete_object(&Api::namespaced(client.clone(), namespace), backup).await,

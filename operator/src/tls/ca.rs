@@ -126,7 +126,7 @@ impl Ca {
     }
 
     /// Returns the input for the decision about the next phase; `requested` is the current rotation
-    /// request.
+    /// request. A remaining lifetime is zero if it is over, or if there is no such certificate.
     pub(crate) fn rotation_state(
         &self,
         requested: Option<&String>,
@@ -172,7 +172,9 @@ impl Ca {
                 self.other = Some(std::mem::replace(&mut self.signer, next));
             }
             (RotationPhase::TrustNewOnly, other) => self.other = other,
-            // The second CA was taken out above, and is dropped here.
+            // The second CA was taken out above, and is dropped here: `Stable` ends the rotation.
+            // `ReissueCertificates` gets here only without a second CA, and then has nothing to
+            // switch to.
             (RotationPhase::Stable | RotationPhase::ReissueCertificates, _) => {}
         }
 

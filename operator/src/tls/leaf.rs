@@ -44,9 +44,9 @@ pub(crate) fn new_certificate(
 }
 
 /// Returns whether the certificate in a Secret can stay. It must have more than a third of its
-/// lifetime left, and the right names, key and issuer. The latter is checked because a user may
-/// have changed the Secret, and a member could then not restart. If `is_paused` is set, only the
-/// remaining lifetime counts.
+/// lifetime left, and the right names, key and issuer. Key and issuer are checked because a user
+/// may have changed the Secret, and a member could then not restart. If `is_paused` is set, which
+/// stands for a paused cluster, only the remaining lifetime counts.
 pub(crate) fn is_still_valid(
     secret: &Secret,
     desired: &Certificate,

@@ -61,8 +61,9 @@ struct Writer<'a, S> {
 
 impl<S: Objects> Writer<'_, S> {
     /// Creates the object of a step if it is missing, and gives a custom resource its status. For a
-    /// claim whose old volume is retained and released, it first reserves that volume. It does
-    /// nothing for an object that the plan skips, holds or reports as refused.
+    /// claim whose old volume is retained and released, it first reserves that volume, and does not
+    /// create the claim if that fails. It does nothing for an object that the plan skips, holds or
+    /// reports as refused.
     async fn restore(&mut self, step: &Step<'_>, options: &Options) -> anyhow::Result<()> {
         if !step.is_returning() {
             return Ok(());
@@ -75,7 +76,8 @@ impl<S: Objects> Writer<'_, S> {
         }
 
         // The status is written at once, so that the resource's operator sees it as early as
-        // possible.
+        // possible. `status_patch` returns a patch only for the unfinished copy of a custom
+        // resource whose status nobody has written yet.
         let status = |live: &Live| status_patch(step.past, live.objects.get(step.id)?);
         let refusal = self.patch(&step.past.kind, step.id, Part::Status, status);
         if let Some(message) = refusal.await? {
@@ -102,6 +104,8 @@ impl<S: Objects> Writer<'_, S> {
             .patch(&Kind::volume(), &id, Part::Object, release)
             .await?;
 
+        // `Volume::Kept` means that the volume is bound to the claim, or waits for a claim of its
+        // name.
         let is_reserved = find_volume(step.id, claim, self.live) == Volume::Kept;
         if !is_reserved {
             let message = refusal.unwrap_or_else(|| "it has changed meanwhile".to_owned());

@@ -87,7 +87,8 @@ pub(super) struct Step<'a> {
     pub(super) id: &'a ObjectId,
     pub(super) past: &'a PastObject,
     pub(super) action: Action,
-    /// What has become of the object's volume, if the object is a claim.
+    /// What has become of the object's volume, if the object is a claim. It is `Volume::None` for
+    /// other objects, and for a claim that had no volume.
     pub(super) volume: Volume,
 }
 
@@ -116,6 +117,9 @@ impl Step<'_> {
         match self.volume {
             Volume::None => false,
             _ if belongs_to_pods_or_jobs(&self.past.object) => false,
+            // A kept volume is bound to a claim of this name or reserved for one, so it is enough
+            // that such a claim exists. A released one still names the deleted claim, and is bound
+            // again only for a claim that returns.
             Volume::Kept => !self.is_returning() && !live.objects.contains_key(self.id),
             Volume::Released => !self.is_returning(),
             Volume::Busy | Volume::Lost(_) => true,
@@ -146,8 +150,9 @@ pub(super) fn plan<'a>(past: &'a Past, live: &Live, options: &Options) -> Plan<'
         steps.push(step);
     }
 
-    // Within a stage, dependents come before their owners. A controller that finds its dependents
-    // does not create new ones, such as a Secret with another password.
+    // A stage is a group of kinds that are created together, such as all workloads. Within a stage,
+    // dependents come before their owners. A controller that finds its dependents does not create
+    // new ones, such as a Secret with another password.
     steps.sort_by_cached_key(|step| (step.past.kind.stage(), Reverse(depth(step.past, past))));
 
     let unreadable = past.unreadable.iter();
@@ -173,6 +178,7 @@ fn decide(step: &Step<'_>, past: &Past, live: &Live, options: &Options) -> Actio
     if !options.selects(&step.past.kind, &step.id.name) {
         return Action::Skip("left out by --only or --skip".to_owned());
     }
+    // The live API server has rejected a write of the object in this run, or cannot list its kind.
     if let Some(message) = live.refusals.get(step.id) {
         return Action::Refused(message.clone());
     }
@@ -193,7 +199,8 @@ fn decide(step: &Step<'_>, past: &Past, live: &Live, options: &Options) -> Actio
     }
 
     // A custom resource that stands for one-time work could make its operator do that work again.
-    // It is created only if the user names it.
+    // It is created only if the user names it. A resource whose status says that its work has ended
+    // is skipped. A resource that only owned a Job is held, so the run counts as incomplete.
     if step.past.kind.definition != Definition::BuiltIn
         && !options.names(&step.past.kind, &step.id.name)
     {
@@ -278,7 +285,8 @@ fn is_like_a_job(object: &DynamicObject) -> bool {
         || conditions.any(|name| matches!(name, Some("Succeeded" | "Complete" | "Completed")))
 }
 
-/// Returns a Job that this object owned.
+/// Returns a Job that this object owned. The objects are sorted by group, kind and name, so all
+/// Jobs follow the ID with the empty name.
 fn job_of<'a>(owner: &ObjectId, past: &'a Past) -> Option<&'a ObjectId> {
     let first = Kind::built_in("batch/v1", "Job", "jobs", Scope::Namespace).id("");
     let objects = past.objects.range(&first..);
@@ -316,8 +324,9 @@ fn depth(object: &PastObject, past: &Past) -> usize {
     MAX_OWNER_DEPTH
 }
 
-/// Holds back all objects that can start pods if a prerequisite, such as a Secret, is refused or
-/// unreadable. If the namespace itself is refused, all objects are held back.
+/// Holds back all objects that can start pods if a prerequisite is refused or unreadable. The
+/// prerequisites are the namespace, service accounts, Secrets, ConfigMaps, claims, quotas, limit
+/// ranges and network policies. If the namespace itself is refused, all objects are held back.
 fn hold_for_prerequisites(plan: &mut Plan<'_>) {
     let refused = plan.steps.iter().filter_map(|step| {
         let is_refused = matches!(step.action, Action::Refused(_));

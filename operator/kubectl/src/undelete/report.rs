@@ -181,6 +181,8 @@ impl Report {
                  Then add --allow-empty-volumes.",
             );
         }
+        // This is how the API server's message says that the address or node port of a Service is
+        // taken.
         let mut entries = self.objects.iter();
         if entries.any(|entry| entry.reason.contains("already allocated")) {
             advice.push("Free the address or port that is taken, or add --new-addresses.");

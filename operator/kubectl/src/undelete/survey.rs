@@ -73,7 +73,8 @@ impl<'a> Survey<'a> {
             |group, kind, plural| Kind::built_in(group, kind, plural, Scope::Cluster);
 
         // Aggregated groups, which a separate server serves behind the API server, are left out.
-        // The API server of the past would forward their requests to the live one of these servers.
+        // The API server of the past would forward their requests to that server in the live
+        // cluster, which does not have the past.
         let services = cluster_kind("apiregistration.k8s.io/v1", "APIService", "apiservices");
         let aggregated = server.list(&services, aggregated_group).await?;
         let aggregated = BTreeSet::from_iter(server.require(aggregated)?);
@@ -154,7 +155,8 @@ impl<'a> Survey<'a> {
             only_in_the_past.get_or_insert((kind, past, live));
         }
 
-        // No version can be listed by both servers.
+        // No version can be listed by both servers. If the past can list one, `add` records its
+        // objects as refused by the live cluster. `None` means that the past can list no version.
         let kind = &versions[0];
         let message = past_error.unwrap_or_default();
         match only_in_the_past {

@@ -49,9 +49,12 @@ pub(super) fn find_volume(id: &ObjectId, claim: &DynamicObject, live: &Live) -> 
     // A claim of this name may exist again, for example from an interrupted run.
     let live_claim = live.objects.get(id);
     if let Some(live_claim) = live_claim {
+        // The volume is bound to that live claim already.
         if reference["uid"].is_string() && reference["uid"] == json!(live_claim.uid()) {
             return Volume::Kept;
         }
+        // A live claim that does not name this volume will never get it. One that names it is
+        // judged below, like a claim that is still to be created.
         if self::volume_id(live_claim).as_ref() != Some(&volume_id) {
             return lost("exists, but the new claim of this name does not use it");
         }
@@ -63,7 +66,8 @@ pub(super) fn find_volume(id: &ObjectId, claim: &DynamicObject, live: &Live) -> 
     if volume.data["spec"]["persistentVolumeReclaimPolicy"] != "Retain" {
         return lost("is about to be deleted: set its persistentVolumeReclaimPolicy to Retain now");
     }
-    // Without a UID, the volume waits for any claim of this name.
+    // The volume is retained, and reserved for the name of the claim. Without a UID, it waits for
+    // any claim of this name. With a UID, it still refers to a deleted claim.
     if reference["uid"].is_null() {
         return Volume::Kept;
     }

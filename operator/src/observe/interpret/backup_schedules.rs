@@ -15,7 +15,8 @@ pub(crate) struct ScheduleSummary {
     pub(crate) condition: Option<ConditionUpdate>,
     /// Completion time of the newest successful backup.
     pub(crate) newest: Option<i64>,
-    /// Time by which the next backup must have succeeded.
+    /// Time by which the next backup must have succeeded. It is the earliest deadline of all
+    /// schedules, and `None` if no schedule has one.
     pub(crate) deadline: Option<i64>,
 }
 
@@ -38,6 +39,8 @@ pub(crate) fn summarize_schedules(
         let last = status.and_then(|status| status.last_successful_time.as_ref());
         let last = last.map(|time| time.0.as_second());
         newest = newest.max(last);
+        // One scheduled backup after the last success may fail, and the next one has an hour. A
+        // schedule with an invalid cron expression has no deadline.
         deadlines.extend(deadline(
             &schedule.spec.schedule,
             last.unwrap_or_else(|| created(schedule)),

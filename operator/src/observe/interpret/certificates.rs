@@ -132,6 +132,8 @@ impl Certificates {
             return errors;
         }
 
+        // `certificate_issuer` names an issuer only with cert-manager. Otherwise the certificate
+        // has to be a current one of the operator's own CA.
         let is_issued = |certificate: &Certificate| match certificate_issuer(cluster, certificate) {
             Some(issuer) => {
                 let secret = self.secrets.get(&certificate.secret);
@@ -148,7 +150,14 @@ impl Certificates {
         missing.into_iter().map(message).collect()
     }
 
-    /// Returns the condition of the certificates; `None` without TLS.
+    /// Returns the condition of the certificates; `None` without TLS. It reports the first of these
+    /// that applies:
+    ///
+    /// 1. cert-manager is not installed, or the operator has failed to issue a certificate.
+    /// 2. The certificates have expired before the members could move to the next issuer.
+    /// 3. The issuer is being changed, and the current certificates have no error.
+    /// 4. The state of the current certificates: an error, a near expiry, a shared CA, or none of
+    ///    these.
     pub(crate) fn condition(&self, cluster: &ClusterObject) -> Option<ConditionUpdate> {
         if !cluster.spec.tls.enabled {
             return None;

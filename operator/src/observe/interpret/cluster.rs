@@ -127,7 +127,8 @@ pub(crate) fn ordinal(name: &str, prefix: &str) -> Option<Ordinal> {
     name.strip_prefix(prefix)?.strip_prefix('-')?.parse().ok()
 }
 
-/// Returns the incarnation of the data that a pod uses, according to its annotations.
+/// Returns the incarnation of the data that a pod uses, according to its annotations. It is 0
+/// without the annotation, which stands for the cluster's original data.
 pub(crate) fn incarnation(annotations: &BTreeMap<String, String>) -> i64 {
     let number = annotations.get(INCARNATION_ANNOTATION);
     number.and_then(|number| number.parse().ok()).unwrap_or(0)

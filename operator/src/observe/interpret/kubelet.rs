@@ -56,7 +56,9 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
     condition(pod, "Ready").is_some_and(|condition| condition.status == "True")
 }
 
-/// Returns whether the pod is ready apart from its readiness gates.
+/// Returns whether the pod is ready apart from its readiness gates. A pod on a failed node still
+/// shows ready containers, because its kubelet reports nothing. `is_node_down` recognizes that from
+/// the condition `Ready`, which the control plane then sets to false.
 pub(crate) fn has_ready_containers(pod: &Pod) -> bool {
     let containers = condition(pod, "ContainersReady");
     containers.is_some_and(|condition| condition.status == "True") && !is_node_down(pod)
@@ -81,15 +83,16 @@ pub(crate) fn unreachable_node(pod: &Pod, clock: Clock) -> Option<String> {
 }
 
 /// Returns the seconds within which a pod must become ready: `least`, or more if even the fastest
-/// of these pods took long when it last started.
+/// of these pods took long when it last started. Only ready pods show that time; without one, the
+/// result is `least`.
 pub(crate) fn deadline<'a>(pods: impl Iterator<Item = &'a Pod>, least: i64) -> i64 {
     let earlier = pods.filter_map(startup_seconds).min().unwrap_or(0);
     least.max((STARTUP_GROWTH_FACTOR * earlier).min(MAX_STARTUP_SECONDS))
 }
 
-/// Returns why a pod has failed: the error of a container, or that `deadline` has passed. The plan
-/// may revert a rollout because of it. The message contains no time, so that it does not change by
-/// itself.
+/// Returns why a pod has failed: the error of a container, or that `deadline` has passed. A ready
+/// or terminating pod has no failure. The plan may revert a rollout because of a failure. The
+/// message contains no time, so that it does not change by itself.
 pub(crate) fn failure_reason(pod: &Pod, deadline: i64, clock: Clock) -> Option<String> {
     if is_ready(pod) || pod.metadata.deletion_timestamp.is_some() {
         return None;
@@ -159,6 +162,7 @@ fn container_problem(container: &ContainerStatus, now: Timestamp) -> Option<PodP
     // Passing the grace period as the age reports a missing dependency at once.
     let missing =
         || missing_dependency(container, DEPENDENCY_GRACE_SECONDS).map(|text| shorten(&text));
+    // The kubelet's reasons for a missing image, such as `ImagePullBackOff`, have this word.
     if reason.contains("Image") {
         return missing().map(PodProblem::ImageUnavailable);
     }
@@ -294,6 +298,7 @@ fn last_error(output: &str) -> String {
 }
 
 /// Returns the kubelet's message about what a container waits for, such as an image or a Secret.
+/// Every reason counts except those of a normal start, so the pause after a crash counts, too.
 /// Returns `None` unless the pod has waited long enough; `age` is that time in seconds.
 fn missing_dependency(container: &ContainerStatus, age: i64) -> Option<String> {
     let waiting = container.state.as_ref()?.waiting.as_ref()?;

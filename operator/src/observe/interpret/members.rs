@@ -20,8 +20,8 @@ const MAX_FOLLOWER_LAG: u64 = 1_000;
 /// respond at an address that was a member's a moment ago. The operator would then delete the
 /// volumes of its own members, because that list lacks them.
 ///
-/// Any cluster ID is accepted while no members are recorded. That is the case after an in-place
-/// restore, which creates a new cluster ID.
+/// Any cluster ID is accepted while none is recorded, as in a new cluster, or while no members are
+/// recorded. The latter is the case after an in-place restore, which creates a new cluster ID.
 pub(crate) fn is_expected_cluster(record: &RecordedState, list: &pb::MemberListResponse) -> bool {
     let cluster_id = list.header.as_ref().map(|header| header.cluster_id);
     record.members.is_empty() || record.cluster_id.is_none() || record.cluster_id == cluster_id

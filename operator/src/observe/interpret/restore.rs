@@ -21,6 +21,9 @@ pub(crate) fn progress(job: &BackupJob) -> RestoreProgress {
     let search = job.container_results.get(FIND_CONTAINER);
     let search = search.filter(|result| !result.succeeded);
     let container_result = job.container_results.get(RESTORE_CONTAINER).or(search);
+    // `job.result` is `None` until the Job has ended, so a failed container is not final before
+    // that. A Job that has succeeded without a result of its container counts as failed, because
+    // the ID of the volume is unknown.
     match (container_result, &job.result) {
         (Some(result), Some(Ok(()))) if result.succeeded => {
             RestoreProgress::Done(result.message.clone())

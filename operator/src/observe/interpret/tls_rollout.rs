@@ -20,6 +20,8 @@ pub(crate) fn from_stateful_set(
 ) -> Option<ClusterObject> {
     set?;
     cluster.tls_rollout = tls_state_from_pods(object, set, &BTreeMap::new());
+    // `false` is the result for a template that has no security context, or a user ID that the
+    // operator has not set.
     cluster.has_assigned_ids = has_assigned_ids(false, set, &BTreeMap::new());
     Some(cluster)
 }
@@ -52,6 +54,7 @@ pub(crate) fn tls_state_from_pods(
         Some(urls) if urls.starts_with("https://") => Scheme::Https,
         _ => Scheme::Http,
     };
+    // `accepted` says whether members accept plaintext, TLS or both from each other.
     let accepted = AcceptedSchemes::read(flags.map(String::as_str));
     TlsRollout::of(&object.spec, accepted, former)
 }

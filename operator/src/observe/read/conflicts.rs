@@ -60,8 +60,9 @@ async fn terminating_restore_pods(
     let metadata = object_meta(cluster, &name);
     let job = json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata });
     let existing = ignore_inaccessible(reader.metadata(&job).await)?;
-    // As long as a Job of this name exists and is not about to be deleted, its pods are not left
-    // over, whatever its owner.
+    // If a Job of this name exists, its pods are not left over. The exception is a Job that a
+    // deleted cluster of the same name owns, and that Kubernetes will therefore delete
+    // (`Terminating`).
     if existing.is_some_and(|existing| {
         ownership_conflict(&job, &existing) != Some(ConflictCause::Terminating)
     }) {

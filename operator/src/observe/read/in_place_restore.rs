@@ -34,7 +34,7 @@ pub(crate) async fn in_place_restore(
         return Ok(None);
     };
     // The incarnation is the start time of the last task whose data the cluster has taken into use.
-    // So a task that has not started later than that is done with its Jobs.
+    // So if this task's start is not later than the incarnation, its Jobs are no longer needed.
     let started_at = tasks::task_state(task).started_at;
     if started_at.is_none_or(|started_at| started_at <= record.incarnation) {
         return Ok(None);
@@ -48,6 +48,7 @@ pub(crate) async fn in_place_restore(
         job_progress(reader, namespace, &trial_job, &restore.source),
         job_progress(reader, namespace, &restore_job, &restore.source)
     )?;
+    // `Ready` means that the backup can be restored, and that the Job for it does not exist yet.
     if let RestoreProgress::Ready(backup) = &mut restoration
         && let Some(file) = selected_file(reader, namespace, &trial_job, &restore.source).await?
     {

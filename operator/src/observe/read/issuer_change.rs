@@ -58,15 +58,20 @@ pub(crate) async fn observe_issuer_change(
     let is_complete = trust.as_ref().is_some_and(is_stored)
         && tls.is_complete(cluster)
         && other_tls.is_complete(&other);
-    // Each arm says what must hold before the phase that follows the current one.
+    // Each arm says what must hold before the phase that follows the current one. `unissued` lists
+    // the certificates that an issuer has yet to provide.
     let is_prepared = match cluster.issuer_change.phase {
         // Members whose certificates have expired reject each other, and can only move on to
-        // certificates that exist. Their current ones no longer matter.
+        // certificates that exist. Their current ones no longer matter. If the members have moved
+        // on already, the other issuer is the former one, whose certificates are the expired ones.
+        // The result is then false, so that the members do not return to them.
         _ if expired.is_some() => other_tls.unissued(&other).is_empty(),
         // The change was cancelled, so the certificates of the other issuer no longer matter.
         Some(IssuerPhase::RestoreClientCertificates) => {
             !objects.lacks_client_certificate && tls.unissued(cluster).is_empty()
         }
+        // All remaining phases need the Secret with the CAs of both issuers, and valid certificates
+        // of both.
         _ if !is_complete => false,
         // The change has not started. It needs all certificates of the new issuer.
         None => other_tls.unissued(&other).is_empty(),
@@ -75,8 +80,8 @@ pub(crate) async fn observe_issuer_change(
             !objects.lacks_client_certificate
                 && accept_next_operator(reader, observed, &other, tls, other_tls).await
         }
-        // The certificates of both issuers exist, so members could still return to the former
-        // issuer.
+        // Here the result only says whether the members could still return to the former issuer.
+        // They could, because the certificates of both issuers exist.
         Some(IssuerPhase::ReplaceMemberCertificates) => true,
         // This is the last phase.
         Some(IssuerPhase::TrustNewOnly) => false,

@@ -185,7 +185,8 @@ impl Reader {
     }
 
     /// Records which pods of a cluster are `missing` now, and returns those that have been missing
-    /// for a while. `cluster` is its UID.
+    /// for a while. `cluster` is its UID. A reader without caches remembers nothing, and returns no
+    /// pods.
     pub(super) fn overdue_pods(&self, cluster: &str, missing: &[Ordinal]) -> Vec<Ordinal> {
         let caches = self.caches.as_ref();
         let overdue = |caches: &Arc<Caches>| {

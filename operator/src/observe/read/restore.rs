@@ -57,7 +57,8 @@ async fn migration_progress(
     }
 }
 
-/// Returns the progress of the Job that restores a backup, or whether it can start.
+/// Returns the progress of the Job that restores a backup. If the Job does not exist, the result
+/// says whether it could start: `Ready` with the file to restore, or `WaitingForBackup`.
 pub(crate) async fn job_progress(
     reader: &Reader,
     namespace: &str,
