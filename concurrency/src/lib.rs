@@ -10,7 +10,7 @@
 //! - A lock or leadership ends on the server at the latest when the lease of its session expires,
 //!   and [`Session::lost`] resolves no later than that.
 //! - Of the other sessions in a queue, a waiting session watches only its predecessor.
-//! - A dropped guard releases its lock.
+//! - A dropped `MutexGuard` releases its lock. `Guard` is a former name of that type.
 //!
 //! ```no_run
 //! use std::time::Duration;

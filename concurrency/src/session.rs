@@ -242,9 +242,8 @@ async fn keep_alive(
     renew_now: Arc<Notify>,
 ) {
     let mut stream = None;
+    // The loop ends if the lease does not exist, or if `deadline` passes before a renewal succeeds.
     while let Ok(Some((valid_until, used_stream))) =
-        // The loop ends if the lease does not exist, or if `deadline` passes before a renewal
-        // succeeds.
         timeout_at(deadline, renew(&client, lease, stream, ttl)).await
     {
         deadline = valid_until;

@@ -76,7 +76,7 @@ pub struct Config {
     pub warning_unary_request: Duration,
     /// The collector for spans, if tracing is enabled (--enable-distributed-tracing).
     pub tracing: Option<Tracing>,
-    /// Whether clients can request profiles of the process (--enable-pprof).
+    /// Whether clients can request profiles of the process (--enable-pprof, or --log-level=debug).
     pub profiles: bool,
     pub features: FeatureGates,
     /// Whether all memory of the process is locked into RAM (--memory-mlock).
@@ -210,7 +210,7 @@ pub struct Auth {
 /// The kind of token that a user gets after logging in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthToken {
-    /// Random tokens, which only this member knows.
+    /// Random tokens, which are valid only on members that have stored their hashes.
     Simple,
     /// JSON web tokens, with the given options: `sign-method`, `pub-key`, `priv-key`, `ttl`.
     Jwt(BTreeMap<String, String>),

@@ -1,6 +1,6 @@
-//! Returns freed memory to the kernel early if the process approaches its memory limit. A member
-//! runs a [`Purger`] for this while it serves its client ports. To purge means here that the
-//! allocator, jemalloc, releases its unused pages.
+//! Returns freed memory to the kernel early if the process approaches its memory limit. A member or
+//! a gRPC proxy runs a [`Purger`] for this while it serves its clients. To purge means here that
+//! the allocator, jemalloc, releases its unused pages.
 //!
 //! The allocator keeps freed pages for two seconds, in the arena that they came from. During a
 //! burst of large messages, these pages can amount to as much as the memory in use. None of the

@@ -212,6 +212,8 @@ impl<B: Body<Data = Bytes> + Unpin> MessageReader<B> {
         while self.received.bytes().len() <= PREFIX_BYTES + prefix.length {
             match ready!(self.poll_chunk(context, 0)) {
                 Ok(true) => {}
+                // The body has ended, but the message still waits for its admission, which wakes
+                // the task.
                 Ok(false) => return Poll::Pending,
                 Err(status) => return Poll::Ready(status),
             }

@@ -169,7 +169,8 @@ impl ClusterArgs {
         let wants_tls =
             self.insecure_transport.or(inherited) == Some(false) || *tls != TlsOptions::default();
         // `self.from` is the value of `--endpoints`. Endpoints from a variable, and the default
-        // one, always use TLS if it is wanted.
+        // one, always use TLS if it is wanted. Those of the flag do so only with
+        // `--insecure-transport=false`.
         let scheme = if !wants_tls {
             DefaultScheme::Http
         } else if self.from.is_empty() || self.insecure_transport == Some(false) {

@@ -3,8 +3,8 @@
 
 use std::io::{self, Write};
 
-/// Writes to standard output or error, with control characters escaped. Ignores errors, because a
-/// closed pipe is not a failure of the command.
+/// Writes to standard output or error, with control characters escaped. Despite its name, it adds
+/// no line end. Ignores errors, because a closed pipe is not a failure of the command.
 pub fn write_line(mut stream: impl Write, text: &str) {
     let _ = stream
         .write_all(metastore_files::printable_lines(text).as_bytes())

@@ -211,9 +211,9 @@ fn cluster(values: &Values, source: Source, addresses: &advertise::Addresses) ->
             let urls = addresses.advertise.peer.clone();
             bootstrap::format_members(&Members::from([(name, urls)]))
         }
+        // Without a registry, the list is that of the flag.
         _ if discovery::has_initial_cluster(values, source) => addresses.initial_cluster.clone(),
-        // Without a registry, the list is that of the flag. It stays empty if SRV records are to
-        // provide it.
+        // The list stays empty if the flag is empty, or if SRV records are to provide it.
         _ => String::new(),
     };
     let token = match &discovery {
@@ -303,6 +303,7 @@ fn limits(values: &Values) -> Limits {
         max_concurrent_streams: u32::try_from(values.unsigned("max-concurrent-streams"))
             .unwrap_or(u32::MAX),
         quota_backend_bytes: match values.signed("quota-backend-bytes") {
+            // A negative value means that the store has no quota.
             ..0 => None,
             0 => Some(DEFAULT_QUOTA),
             quota => Some(quota.unsigned_abs()),

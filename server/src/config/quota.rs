@@ -19,7 +19,8 @@ const MAX_PREFIXES: usize = 1024;
 
 /// Returns which groups of keys the metrics may name. The name of a group reveals a part of its
 /// keys. So while authentication is enabled, all groups are named only if `--group-depth` is set
-/// explicitly. `Public` names only the resources of Kubernetes, and the prefixes that have a quota.
+/// explicitly. A depth of 0 selects `Public`, which names only the resources of Kubernetes, and the
+/// prefixes that have a quota.
 pub(super) fn group_labels(values: &Values) -> GroupLabels {
     match values.unsigned("group-depth") {
         0 => GroupLabels::Public,

@@ -141,7 +141,8 @@ pub(super) fn close(buffers: &[Arc<Buffer>]) {
         }
     };
 
-    // All buffers are closed before the first wait, so that their timeouts do not add up.
+    // This call only closes all buffers; it neither waits nor drops lines. The following timeouts
+    // count from this moment, so that they do not add up.
     wait_and_shrink(Duration::ZERO, MAX_BUFFER_BYTES);
     // An output that is still busy after half of the time skips to the last lines.
     wait_and_shrink(CLOSE_TIMEOUT / 2, LAST_LINES_BYTES);

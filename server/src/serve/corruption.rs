@@ -33,9 +33,9 @@ pub(super) fn log_advice(error: &Error, data_dir: &Path) -> u8 {
         return ERROR_CODE;
     }
 
-    // The special code says that another start cannot help. That is not certain for `Missing`,
-    // where a volume may not be mounted yet, or for `Rejected`, where the cluster does not accept
-    // the member's ID or flags.
+    // The special code says that another start cannot help. That is not certain for
+    // `MayBeOnlyCopy`, where the files may be intact; for `Missing`, where a volume may not be
+    // mounted yet; or for `Rejected`, where the cluster does not accept the member's ID or flags.
     let code = match data {
         DataState::Corrupt | DataState::Outdated => DATA_CORRUPT_CODE,
         DataState::MayBeOnlyCopy | DataState::Missing | DataState::Rejected => ERROR_CODE,

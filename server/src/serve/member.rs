@@ -270,7 +270,8 @@ async fn start_node(
     let member_id = options.member_id.get();
 
     let result = Node::start(options).await;
-    // The identity that the cluster has rejected is removed, so that the next start determines it
+    // The cluster can reject a member that has no data yet, for example because it has run before
+    // or was removed. Its stored identity is then deleted, so that the next start determines it
     // again.
     if let Err(error) = &result
         && error.is_rejected_by_cluster()

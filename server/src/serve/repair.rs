@@ -33,7 +33,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How often systemd is told that the member is still starting.
 const NOTIFY_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Returns whether every caller of the peer port must present a certificate from a trusted CA.
+/// Returns whether every process that connects to the peer port must present a certificate from a
+/// trusted CA.
 fn peer_certificates(config: &Config) -> PeerCertificates {
     let has_ca = config.peer_tls.trusted_ca_file.is_some() && !config.peer_tls.is_self_signed();
     if has_ca && config.listen.peer.iter().all(Url::is_secure) {
@@ -87,6 +88,8 @@ pub(super) async fn run(
 /// value, because a member with data ignores its `--initial-` flags.
 fn flags(config: &Config) -> Flags {
     let mut members = parse_members(&config.cluster.initial).unwrap_or_default();
+    // With discovery the flags do not name the members. The list is left empty, so that the ID
+    // below is not that of any real cluster.
     if config.cluster.discovery.is_some() {
         members.clear();
     }

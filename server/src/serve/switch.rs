@@ -102,9 +102,13 @@ pub(super) async fn wait_for_majority(
         // This member has run raft with MetaStore before, and has then returned to the data of
         // etcd. So it has forgotten votes and entries, and must not start.
         Outcome::Returned(found) => Err(found.into()),
+        // A member that has switched uses another storage engine, so the two could not form a
+        // cluster.
         Outcome::OtherEngine(found) => anyhow::bail!(
             "{found}. Run `metastore import revert` on this member only, and start it with that engine; or start etcd on it again"
         ),
+        // etcd may change the voters once more while this member waits. The member could then
+        // campaign with voters that are two changes old, so it must not start.
         Outcome::PendingChange => anyhow::bail!(
             "etcd was stopped directly after a change of its members: start etcd on this member again, wait until it is \
              healthy, and stop it with SIGTERM"
@@ -133,6 +137,7 @@ pub(super) async fn check_founder(
     files: &FileBudget,
 ) -> anyhow::Result<()> {
     let data_dir = &config.data.location.directory;
+    // A member that joins a cluster, or that already has an identity, is not about to found one.
     if matches!(config.cluster.state, ClusterState::Existing) || Identity::exists(data_dir) {
         return Ok(());
     }
@@ -176,6 +181,8 @@ pub(super) async fn reject_join_of_etcd(
     data: DataDirectory,
     error: Error,
 ) -> Error {
+    // Only `NoResponse` can mean a cluster of etcd: no member has answered the request for the
+    // cluster's members.
     let Error::Identity(identity::Error::Joining(JoinError::NoResponse)) = error else {
         return error;
     };

@@ -160,8 +160,9 @@ impl ClusterClient {
         self.channel.clone()
     }
 
-    /// Logs in and returns a token. Returns `None` if no user is named, or if authentication is
-    /// disabled. Tokens expire after some minutes, so a caller must not keep one for long.
+    /// Logs in and returns a token. If the user has given a token, that one is returned without a
+    /// login. Returns `None` if no user is named, or if authentication is disabled. Tokens expire
+    /// after some minutes, so a caller must not keep one for long.
     ///
     /// # Errors
     /// The member does not respond, or rejects the credentials.

@@ -397,6 +397,7 @@ impl Ledger {
     }
 
     /// Returns whether the next message of a connection leaves enough memory for other connections.
+    /// The connection is then within its share, which is unrelated to the share of a quota.
     fn is_within_share(&self, account: &Account) -> bool {
         let bytes = self.claims[&account.queue[0]].bytes;
         let mut max_unserved = self.half_part();

@@ -139,6 +139,8 @@ impl Meter {
         match kind {
             DATA => {
                 self.unread_bytes += length;
+                // A padded frame counts as small, because its head does not show how much of it is
+                // data.
                 if is_small_frame(length) || flags & PADDED != 0 {
                     self.unread_small_frames += 1;
                 }

@@ -97,6 +97,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for MeteredStream<S> {
 
         let turn_bytes = match this.turn {
             Turn::Idle => 0,
+            // The limit of `TURN_BYTES` is for h2, so it does not apply to HTTP/1.1.
             Turn::Reading(bytes) if bytes < TURN_BYTES || is_http1 => bytes,
             Turn::Reading(_) | Turn::Yielding => {
                 this.turn = Turn::Yielding;

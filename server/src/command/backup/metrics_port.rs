@@ -122,6 +122,7 @@ impl MetricsArgs {
             self.cert_file.is_some(),
             "an https URL in --listen-metrics-urls needs --cert-file and --key-file"
         );
+        // Without a minimum the comparison passes, because `None` is less than any version.
         ensure!(
             self.tls_max_version.is_none() || self.tls_min_version <= self.tls_max_version,
             "--tls-min-version is greater than --tls-max-version"

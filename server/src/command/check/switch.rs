@@ -186,6 +186,8 @@ fn check_clients(config: &Config, etcd: EtcdInspection) -> anyhow::Result<String
     // These are the flags of this member that would not apply to connections in passthrough.
     let mut unenforced = Vec::new();
     let text = match outcome {
+        // The member would not start, because some members have returned to etcd and others have
+        // not.
         TrialOutcome::Refuses(found) => return Err(found.into()),
         TrialOutcome::OtherEngine(found) => anyhow::bail!(
             "{found}. Use it for this member, too, and check again with all flags after `--`; or return that member to etcd if it \

@@ -27,6 +27,7 @@ pub(super) fn ask() -> anyhow::Result<Option<String>> {
     modes.special_codes[SpecialCodeIndex::VEOL] = modes.special_codes[SpecialCodeIndex::VINTR];
     tcsetattr(&input, OptionalActions::Now, &modes)?;
 
+    // `write_line` adds no line end, so the user types behind the prompt.
     write_line(io::stderr(), "Password: ");
     let mut line = [0; MAX_LINE_BYTES];
     let length = rustix::io::retry_on_intr(|| rustix::io::read(&input, &mut line));

@@ -1,5 +1,6 @@
 //! The flags of `metastore grpc-proxy start`, and their checks. The names, the defaults and the
-//! errors are etcd's.
+//! errors are etcd's, except for the hidden flag `--require-auth` and the rejection of
+//! `--experimental-leasing-prefix`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use metastore_transport::tls::{TlsOptions, Version, cipher};
 use crate::command::port::ConnectionOptions;
 use crate::duration::GoDuration;
 
-/// The timeout of a ping if its flag is 0. This is the default of grpc-go.
+/// The timeout of a ping if `--dial-keepalive-timeout` or `--grpc-keepalive-timeout` is not
+/// positive. This is the default of grpc-go.
 pub(super) const DEFAULT_PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args)]
@@ -170,6 +172,7 @@ impl Start {
                 "{flag} is invalid: unexpected TLS version {name:?} (must be one of: TLS1.2, TLS1.3)"
             );
         }
+        // An empty minimum passes, because it becomes `None`, which is less than any version.
         ensure!(
             max.is_empty() || Version::named(min) <= Version::named(max),
             "min version ({min}) is greater than max version ({max})"

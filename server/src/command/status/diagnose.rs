@@ -121,6 +121,7 @@ impl<'o> Diagnosis<'o> {
     /// Returns the name of the leader of the newest term. Returns `None` if the quorum is lost,
     /// because a member may still name a leader that no longer has a quorum.
     fn leader(&self, has_quorum: Option<bool>) -> Option<String> {
+        // A leader of 0 means that the member knows none.
         let led = self.statuses().filter(|status| status.leader != 0);
         let newest = led.max_by_key(|status| status.raft_term)?;
         (has_quorum != Some(false)).then(|| self.name(newest.leader))
@@ -326,6 +327,9 @@ impl<'o> Diagnosis<'o> {
         }
 
         let subject = "no member has confirmed the quorum";
+        // The loss of the quorum is not proven. There are three cases: a member has rejected the
+        // request, no member has given a status, or a voter was not asked for a read and is not
+        // known to lack a leader.
         match responding
             .iter()
             .find_map(|(_, one)| one.members.as_ref().err())
@@ -394,6 +398,8 @@ impl<'o> Diagnosis<'o> {
         let responding = voters.iter().filter(|one| self.endpoint(one.id).is_some());
         let responding = responding.count();
         let majority = voters.len() / 2 + 1;
+        // If a majority responds and no member is damaged, no member needs to be started, and the
+        // advice is about the network between them.
         let advice = if responding < majority || self.endpoints.iter().any(|one| one.is_damaged()) {
             start
         } else {

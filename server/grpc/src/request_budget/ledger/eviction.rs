@@ -47,17 +47,16 @@ impl Standing {
 /// The connections that have messages waiting for admission.
 struct Demand {
     all: Vec<ClientId>,
-    /// The connections whose next message does not fit into the free memory. The other ones wait
-    /// because they have used up their share.
+    /// The connections whose next message does not fit into the free memory. The other ones wait to
+    /// leave memory for other connections, or because it is not their turn.
     without_room: Vec<ClientId>,
     /// The total size of the waiting messages.
     bytes: usize,
 }
 
 impl Demand {
-    /// Returns whether another connection has a claim to the memory of `account`. A served
-    /// connection must give way only to one that lacks free memory, an unserved one to any that
-    /// waits.
+    /// Returns whether another connection needs the memory of `account`. A served connection must
+    /// give way only to one that lacks free memory, an unserved one to any that waits.
     fn needs_memory_of(&self, account: &Account) -> bool {
         let waiting = match account.standing {
             Standing::Served => &self.without_room,
@@ -137,8 +136,10 @@ impl Ledger {
         freed
     }
 
-    /// Returns whether an incomplete message must be reset. If no other connection needs its
-    /// memory, it is reset only for the sake of waiting messages of its own connection.
+    /// Returns whether an incomplete message must be reset. If another connection needs its memory,
+    /// it is reset when its connection makes no progress, or when it takes too long in total.
+    /// Otherwise it is reset only if its own connection has waiting messages, and has made no
+    /// progress for `RECEIVE_TIMEOUT`.
     fn is_stalled(&self, claim: &Claim, demand: &Demand, now: Instant) -> bool {
         let account = &self.accounts[&claim.client];
         let idle = now - claim.since.max(account.received_at).max(self.resumed_at);
