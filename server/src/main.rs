@@ -59,6 +59,10 @@ fn run() -> ExitCode {
             write_line(io::stdout(), &version::text());
             ExitCode::SUCCESS
         }
+        Ok(_) if has_argument_without_utf8() => {
+            write_line(io::stderr(), "a flag or its value is not valid UTF-8\n");
+            ExitCode::from(EXIT_USAGE)
+        }
         Ok(line) => start(redact_arguments(arguments), line),
         Err(command_line::Error::Help) => {
             let commands = command::list();
@@ -73,6 +77,13 @@ fn run() -> ExitCode {
         }
         Err(error) => reject_command_line(&error),
     }
+}
+
+/// Flags are parsed as text, in which other bytes are replaced. With such bytes in `--data-dir`, a
+/// member would start empty in a directory with another name.
+fn has_argument_without_utf8() -> bool {
+    let mut arguments = std::env::args_os().skip(1);
+    arguments.any(|argument| argument.to_str().is_none())
 }
 
 fn reject_command_line(error: &command_line::Error) -> ExitCode {

@@ -1,8 +1,10 @@
 //! Output and exit codes of the binary. Expected messages are those of etcd 3.7.5 for the same arguments.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
+use std::os::unix::ffi::OsStrExt;
 use std::process::{Command, Stdio};
 
 use tempfile::TempDir;
@@ -653,4 +655,16 @@ fn assert_json_on_request(data_dir: &std::path::Path) {
             }
         }
     }
+}
+
+#[test]
+fn a_data_directory_whose_name_is_not_utf8_is_rejected() {
+    let mut run = Run::new(&["--data-dir"]);
+    run.command.arg(OsStr::from_bytes(b"caf\xe9"));
+
+    let outcome = run.run();
+
+    assert_eq!(outcome.code, Some(2));
+    assert_eq!(outcome.stderr, "a flag or its value is not valid UTF-8\n");
+    assert_eq!(outcome.files_left, 0);
 }
