@@ -47,8 +47,8 @@ spec:
         properties:
           spec:
             description: |-
-              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one backup makes up for all
-              missed times. Deleting the schedule does not delete its backups.
+              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one
+              backup makes up for all missed times. Deleting the schedule does not delete its backups.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -57,21 +57,23 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
-                  archiving cannot continue, another backup is created.
+                  Archives all changes continuously, so that the cluster can be restored to any point in time
+                  since a backup. If archiving cannot continue, another backup is created.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60.0
                     minimum: 1.0
                     type: integer
                 type: object
               copies:
-                description: Copies each successful backup to a second location. Existing copies remain when this is removed.
+                description: |-
+                  Copies each successful backup to a second location. Existing copies remain when this is
+                  removed.
                 properties:
                   destination:
                     description: Location where copies are written.
@@ -179,8 +181,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -218,8 +221,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -246,7 +249,9 @@ spec:
                         minimum: 1.0
                         type: integer
                       daily:
-                        description: Number of days for which the last backup is also retained, in UTC; days without a backup do not count.
+                        description: |-
+                          Number of days for which the last backup is also retained, in UTC; days without a backup do
+                          not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
@@ -258,21 +263,25 @@ spec:
                         minimum: 1.0
                         type: integer
                       hourly:
-                        description: Number of hours for which the last backup is also retained, in UTC; hours without a backup do not count.
+                        description: |-
+                          Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                          do not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
                         type: integer
                       monthly:
-                        description: Number of months for which the last backup is also retained, in UTC; months without a backup do not count.
+                        description: |-
+                          Number of months for which the last backup is also retained, in UTC; months without a backup
+                          do not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
                         type: integer
                       weekly:
                         description: |-
-                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                          do not count.
+                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                          weeks without a backup do not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
@@ -387,8 +396,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -426,8 +436,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -454,7 +464,9 @@ spec:
                     minimum: 1.0
                     type: integer
                   daily:
-                    description: Number of days for which the last backup is also retained, in UTC; days without a backup do not count.
+                    description: |-
+                      Number of days for which the last backup is also retained, in UTC; days without a backup do
+                      not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
@@ -466,21 +478,25 @@ spec:
                     minimum: 1.0
                     type: integer
                   hourly:
-                    description: Number of hours for which the last backup is also retained, in UTC; hours without a backup do not count.
+                    description: |-
+                      Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                      do not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
                     type: integer
                   monthly:
-                    description: Number of months for which the last backup is also retained, in UTC; months without a backup do not count.
+                    description: |-
+                      Number of months for which the last backup is also retained, in UTC; months without a backup
+                      do not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
                     type: integer
                   weekly:
                     description: |-
-                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                      do not count.
+                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                      weeks without a backup do not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
@@ -604,8 +620,8 @@ spec:
         properties:
           spec:
             description: |-
-              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one backup makes up for all
-              missed times. Deleting the schedule does not delete its backups.
+              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one
+              backup makes up for all missed times. Deleting the schedule does not delete its backups.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -614,21 +630,23 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
-                  archiving cannot continue, another backup is created.
+                  Archives all changes continuously, so that the cluster can be restored to any point in time
+                  since a backup. If archiving cannot continue, another backup is created.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60.0
                     minimum: 1.0
                     type: integer
                 type: object
               copies:
-                description: Copies each successful backup to a second location. Existing copies remain when this is removed.
+                description: |-
+                  Copies each successful backup to a second location. Existing copies remain when this is
+                  removed.
                 properties:
                   destination:
                     description: Location where copies are written.
@@ -736,8 +754,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -775,8 +794,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -803,7 +822,9 @@ spec:
                         minimum: 1.0
                         type: integer
                       daily:
-                        description: Number of days for which the last backup is also retained, in UTC; days without a backup do not count.
+                        description: |-
+                          Number of days for which the last backup is also retained, in UTC; days without a backup do
+                          not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
@@ -815,21 +836,25 @@ spec:
                         minimum: 1.0
                         type: integer
                       hourly:
-                        description: Number of hours for which the last backup is also retained, in UTC; hours without a backup do not count.
+                        description: |-
+                          Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                          do not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
                         type: integer
                       monthly:
-                        description: Number of months for which the last backup is also retained, in UTC; months without a backup do not count.
+                        description: |-
+                          Number of months for which the last backup is also retained, in UTC; months without a backup
+                          do not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
                         type: integer
                       weekly:
                         description: |-
-                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                          do not count.
+                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                          weeks without a backup do not count.
                         format: int32
                         maximum: 1000.0
                         minimum: 1.0
@@ -944,8 +969,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -983,8 +1009,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -1011,7 +1037,9 @@ spec:
                     minimum: 1.0
                     type: integer
                   daily:
-                    description: Number of days for which the last backup is also retained, in UTC; days without a backup do not count.
+                    description: |-
+                      Number of days for which the last backup is also retained, in UTC; days without a backup do
+                      not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
@@ -1023,21 +1051,25 @@ spec:
                     minimum: 1.0
                     type: integer
                   hourly:
-                    description: Number of hours for which the last backup is also retained, in UTC; hours without a backup do not count.
+                    description: |-
+                      Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                      do not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
                     type: integer
                   monthly:
-                    description: Number of months for which the last backup is also retained, in UTC; months without a backup do not count.
+                    description: |-
+                      Number of months for which the last backup is also retained, in UTC; months without a backup
+                      do not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0
                     type: integer
                   weekly:
                     description: |-
-                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                      do not count.
+                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                      weeks without a backup do not count.
                     format: int32
                     maximum: 1000.0
                     minimum: 1.0

@@ -49,8 +49,8 @@ spec:
         properties:
           spec:
             description: |-
-              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A schedule deletes the
-              files of its expired backups together with the objects.
+              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A
+              schedule deletes the files of its expired backups together with the objects.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -59,14 +59,15 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives the changes since the backup next to its file, so that the cluster can be restored to any later point
-                  in time. If a schedule created the backup, archiving ends when a later backup takes over.
+                  Archives the changes since the backup next to its file, so that the cluster can be restored
+                  to any later point in time. If a schedule created the backup, archiving ends when a later
+                  backup takes over.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60.0
                     minimum: 1.0
@@ -74,13 +75,16 @@ spec:
                 type: object
               copyOf:
                 description: |-
-                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then are copied as well.
-                  No member is needed. The copy is read again and has the SHA-256 of its original; `verify` has no effect.
+                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then
+                  are copied as well. No member is needed. The copy is read again and has the SHA-256 of its
+                  original; `verify` has no effect.
                 maxLength: 253
                 minLength: 1
                 type: string
               destination:
-                description: 'Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`, compressed with gzip.'
+                description: |-
+                  Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`,
+                  compressed with gzip.
                 properties:
                   azure:
                     description: A container of Azure Blob Storage.
@@ -185,8 +189,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -224,8 +229,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -299,7 +304,9 @@ spec:
                 description: Location of the file.
                 type: string
               mayHaveChanges:
-                description: 'Whether a copy may have archived changes: it has none if its original had none. Absent if unknown.'
+                description: |-
+                  Whether a copy may have archived changes: it has none if its original had none. Absent if
+                  unknown.
                 type: boolean
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -321,7 +328,9 @@ spec:
                 format: date-time
                 type: string
               version:
-                description: etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version on.
+                description: |-
+                  etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version
+                  on.
                 type: string
             type: object
         required:
@@ -369,8 +378,8 @@ spec:
         properties:
           spec:
             description: |-
-              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A schedule deletes the
-              files of its expired backups together with the objects.
+              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A
+              schedule deletes the files of its expired backups together with the objects.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -379,14 +388,15 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives the changes since the backup next to its file, so that the cluster can be restored to any later point
-                  in time. If a schedule created the backup, archiving ends when a later backup takes over.
+                  Archives the changes since the backup next to its file, so that the cluster can be restored
+                  to any later point in time. If a schedule created the backup, archiving ends when a later
+                  backup takes over.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60.0
                     minimum: 1.0
@@ -394,13 +404,16 @@ spec:
                 type: object
               copyOf:
                 description: |-
-                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then are copied as well.
-                  No member is needed. The copy is read again and has the SHA-256 of its original; `verify` has no effect.
+                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then
+                  are copied as well. No member is needed. The copy is read again and has the SHA-256 of its
+                  original; `verify` has no effect.
                 maxLength: 253
                 minLength: 1
                 type: string
               destination:
-                description: 'Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`, compressed with gzip.'
+                description: |-
+                  Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`,
+                  compressed with gzip.
                 properties:
                   azure:
                     description: A container of Azure Blob Storage.
@@ -505,8 +518,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -544,8 +558,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -619,7 +633,9 @@ spec:
                 description: Location of the file.
                 type: string
               mayHaveChanges:
-                description: 'Whether a copy may have archived changes: it has none if its original had none. Absent if unknown.'
+                description: |-
+                  Whether a copy may have archived changes: it has none if its original had none. Absent if
+                  unknown.
                 type: boolean
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -641,7 +657,9 @@ spec:
                 format: date-time
                 type: string
               version:
-                description: etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version on.
+                description: |-
+                  etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version
+                  on.
                 type: string
             type: object
         required:

@@ -60,17 +60,19 @@ spec:
                 properties:
                   enabled:
                     default: false
-                    description: Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and roles except root.
+                    description: |-
+                      Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and
+                      roles except root.
                     type: boolean
                   jwt:
                     description: |-
-                      JSON web tokens for clients that authenticate with a password: members sign them and do not store them. Simple
-                      tokens if absent.
+                      JSON web tokens for clients that authenticate with a password: members sign them and do not
+                      store them. Simple tokens if absent.
                     properties:
                       secretName:
                         description: |-
-                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For these the operator
-                          creates one if absent.
+                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For
+                          these the operator creates one if absent.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -108,7 +110,9 @@ spec:
                     type: string
                 type: object
               autoCompaction:
-                description: How much history the members retain automatically. If absent, they remove none, as kube-apiserver requires.
+                description: |-
+                  How much history the members retain automatically. If absent, they remove none, as
+                  kube-apiserver requires.
                 properties:
                   mode:
                     description: Unit of `retention`.
@@ -130,14 +134,15 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
-                  `status.clusterId` exists.
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is
+                  complete, and removed as soon as `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
-                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's volume receives its data
-                      and all changes until the annotation `metastore.io/finish-migration: "true"` declares that its clients are stopped.
-                      Then the new cluster starts.
+                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's
+                      volume receives its data and all changes until the annotation
+                      `metastore.io/finish-migration: "true"` declares that its clients are stopped. Then the new
+                      cluster starts.
                     properties:
                       endpoints:
                         description: Client URLs of its members, such as `https://etcd-0.etcd:2379`.
@@ -150,13 +155,15 @@ spec:
                         type: array
                       tlsSecretName:
                         description: |-
-                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if clients need a
-                          certificate.
+                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if
+                          clients need a certificate.
                         maxLength: 253
                         minLength: 1
                         type: string
                       userSecretName:
-                        description: Secret with `username` and `password` of a user with the role root, if authentication is enabled.
+                        description: |-
+                          Secret with `username` and `password` of a user with the role root, if authentication is
+                          enabled.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -164,7 +171,9 @@ spec:
                     - endpoints
                     type: object
                   restore:
-                    description: The backup to restore. The first member restores it, and the others receive the data from that member.
+                    description: |-
+                      The backup to restore. The first member restores it, and the others receive the data from
+                      that member.
                     properties:
                       azure:
                         description: A file in a container of Azure Blob Storage. `path` names the file.
@@ -261,8 +270,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this time, or after `until.time`.
@@ -284,8 +293,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -304,8 +314,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -343,8 +354,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -356,8 +367,8 @@ spec:
                           rule: '!has(self.kmsKeyId) || (has(self.serverSideEncryption) && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including this revision.
@@ -437,7 +448,9 @@ spec:
                     minimum: 1.0
                     type: integer
                   trafficDistribution:
-                    description: Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others need 1.34.
+                    description: |-
+                      Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others
+                      need 1.34.
                     enum:
                     - PreferClose
                     - PreferSameZone
@@ -474,22 +487,24 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
-                      at most once a day; never if absent.
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if
+                      it is at least 8 MiB, and at most once a day; never if absent.
                     format: int32
                     maximum: 95.0
                     minimum: 10.0
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
-                      skipped.
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was
+                      missed by more than an hour is skipped.
                     maxLength: 64
                     minLength: 1
                     type: string
                 type: object
               deletionProtection:
-                description: While true, Kubernetes refuses to delete the cluster and its namespace. The condition `DeletionProtected` confirms it.
+                description: |-
+                  While true, Kubernetes refuses to delete the cluster and its namespace. The condition
+                  `DeletionProtected` confirms it.
                 type: boolean
               engine:
                 default: RocksDB
@@ -606,8 +621,8 @@ spec:
                 type: object
               haltedMember:
                 description: |-
-                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
-                  others have a quorum without it, and restarted if they lose it.
+                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It
+                  is stopped once the others have a quorum without it, and restarted if they lose it.
                 format: int32
                 maximum: 8.0
                 minimum: 0.0
@@ -617,7 +632,9 @@ spec:
                 description: While true, no member runs. The volumes remain, and the members return with their data.
                 type: boolean
               image:
-                description: Image of the members. Add a tag only if it differs from the version. The operator's default image if empty.
+                description: |-
+                  Image of the members. Add a tag only if it differs from the version. The operator's default
+                  image if empty.
                 maxLength: 512
                 minLength: 1
                 type: string
@@ -649,7 +666,9 @@ spec:
                 description: Which other pods can connect.
                 properties:
                   clients:
-                    description: Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all if empty.
+                    description: |-
+                      Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all
+                      if empty.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -746,7 +765,9 @@ spec:
                 type: object
               paused:
                 default: false
-                description: While true, the operator makes no changes except to renew expiring certificates. It still updates the status.
+                description: |-
+                  While true, the operator makes no changes except to renew expiring certificates. It still
+                  updates the status.
                 type: boolean
               pod:
                 default:
@@ -765,7 +786,9 @@ spec:
                     - message: annotations under metastore.io/ are the operator's
                       rule: self.all(name, !name.startsWith('metastore.io/'))
                   env:
-                    description: Environment variables of the members. Flags are set in `extraArgs`, not by variables such as `ETCD_LOG_LEVEL`.
+                    description: |-
+                      Environment variables of the members. Flags are set in `extraArgs`, not by variables such as
+                      `ETCD_LOG_LEVEL`.
                     items:
                       description: EnvVar represents an environment variable present in a Container.
                       properties:
@@ -901,8 +924,9 @@ spec:
                       rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
                   template:
                     description: |-
-                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
-                      command, its data volume and the pod's address cannot be changed.
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's
+                      container is `metastore`. Its command, its data volume and the pod's address cannot be
+                      changed.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
@@ -914,12 +938,16 @@ spec:
                     type: integer
                 type: object
               quotaBackendBytes:
-                description: Size of the data in bytes above which a member rejects writes until enough space is free; 2 GiB if absent.
+                description: |-
+                  Size of the data in bytes above which a member rejects writes until enough space is free; 2
+                  GiB if absent.
                 format: int64
                 minimum: 16777216.0
                 type: integer
               quotas:
-                description: Limits for parts of the data, and the recovery of a full store. A change restarts the members.
+                description: |-
+                  Limits for parts of the data, and the recovery of a full store. A change restarts the
+                  members.
                 properties:
                   groupDepth:
                     description: Number of path segments by which keys outside of `/registry/` are grouped; 1 if absent.
@@ -935,14 +963,16 @@ spec:
                     type: string
                   groupPercent:
                     description: |-
-                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in percent; 0 for no limit, 50 if
-                      absent.
+                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in
+                      percent; 0 for no limit, 50 if absent.
                     format: int32
                     maximum: 100.0
                     minimum: 0.0
                     type: integer
                   prefixes:
-                    description: Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes continue.
+                    description: |-
+                      Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes
+                      continue.
                     items:
                       description: Limits for the keys with a prefix.
                       properties:
@@ -981,7 +1011,9 @@ spec:
                     - prefix
                     x-kubernetes-list-type: map
                   recovery:
-                    description: Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes` if absent.
+                    description: |-
+                      Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes`
+                      if absent.
                     enum:
                     - Kubernetes
                     - Always
@@ -990,7 +1022,9 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: 'Number of voting members. Use an odd number: four members tolerate no more failures than three.'
+                description: |-
+                  Number of voting members. Use an odd number: four members tolerate no more failures than
+                  three.
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
@@ -1042,16 +1076,17 @@ spec:
                   progressDeadlineSeconds:
                     default: 600
                     description: |-
-                      Time in seconds within which an updated member must become ready; otherwise the change is reverted. Members that
-                      took long to start before have more time.
+                      Time in seconds within which an updated member must become ready; otherwise the change is
+                      reverted. Members that took long to start before have more time.
                     format: int64
                     minimum: 10.0
                     type: integer
                   supervised:
                     default: false
                     description: |-
-                      Whether the last member, which is the leader, is updated only after you approve the rollout with the annotation
-                      `metastore.io/approve-rollout`. The condition Progressing contains the required value.
+                      Whether the last member, which is the leader, is updated only after you approve the rollout
+                      with the annotation `metastore.io/approve-rollout`. The condition Progressing contains the
+                      required value.
                     type: boolean
                 type: object
               scheduling:
@@ -1064,13 +1099,14 @@ spec:
                   forbidInterruption:
                     default: false
                     description: |-
-                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is interrupted by each
-                      eviction; with the default, nodes can still be drained and changes rolled out.
+                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is
+                      interrupted by each eviction; with the default, nodes can still be drained and changes
+                      rolled out.
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
-                      Kubernetes 1.35, whose pods have their zone as a label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's
+                      chart, or Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -1246,7 +1282,9 @@ spec:
                     type: array
                   zones:
                     default: Preferred
-                    description: Whether members can share a zone. `Required` distributes them evenly over at least two zones.
+                    description: |-
+                      Whether members can share a zone. `Required` distributes them evenly over at least two
+                      zones.
                     enum:
                     - Preferred
                     - Required
@@ -1260,23 +1298,24 @@ spec:
                 properties:
                   className:
                     description: |-
-                      Storage class of the volumes; the default class if absent. If it changes, the members move to volumes of the new
-                      class one by one, and receive their data from the others.
+                      Storage class of the volumes; the default class if absent. If it changes, the members move
+                      to volumes of the new class one by one, and receive their data from the others.
                     maxLength: 253
                     minLength: 1
                     type: string
                   replaceAfterSeconds:
                     description: |-
-                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
-                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt
+                      on another node. Choose more than a reboot takes. If absent, that happens only when the node
+                      is deleted. Both need `watchNodes` in the operator's chart.
                     format: int32
                     minimum: 10.0
                     type: integer
                   retention:
                     default: Retain
                     description: |-
-                      What happens to the volumes when the cluster is deleted. A later cluster of the same name reuses retained
-                      volumes.
+                      What happens to the volumes when the cluster is deleted. A later cluster of the same name
+                      reuses retained volumes.
                     enum:
                     - Retain
                     - Delete
@@ -1284,8 +1323,8 @@ spec:
                   size:
                     default: 8Gi
                     description: |-
-                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
-                      new volumes one by one.
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a
+                      smaller size the members move to new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
@@ -1302,8 +1341,9 @@ spec:
                 properties:
                   certManager:
                     description: |-
-                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are absent. If the source of the
-                      certificates changes, members and clients move to the new one in phases, and you approve the last ones.
+                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are
+                      absent. If the source of the certificates changes, members and clients move to the new one
+                      in phases, and you approve the last ones.
                     properties:
                       clientIssuer:
                         description: Issuer of the certificates for the client port.
@@ -1367,25 +1407,27 @@ spec:
                     description: The client port.
                     properties:
                       passwordPort:
-                        description: Whether port 2377 accepts TLS clients without a certificate, which authenticate with a password. It needs `auth.enabled`.
+                        description: |-
+                          Whether port 2377 accepts TLS clients without a certificate, which authenticate with a
+                          password. It needs `auth.enabled`.
                         type: boolean
                       plaintext:
                         default: false
                         description: |-
-                          Whether clients without TLS are also accepted, until all have certificates: on port 2379 together with the
-                          others, and on port 2378.
+                          Whether clients without TLS are also accepted, until all have certificates: on port 2379
+                          together with the others, and on port 2378.
                         type: boolean
                     type: object
                   enabled:
                     default: true
                     description: |-
-                      Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
-                      together with `client.plaintext`, but not disabled again.
+                      Whether members use TLS for clients and for each other, and require certificates. It can be
+                      enabled later, together with `client.plaintext`, but not disabled again.
                     type: boolean
                   extraSans:
                     description: |-
-                      Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
-                      `*.example.com`.
+                      Additional names and IP addresses at which clients reach the members, such as
+                      `orders.example.com` or `*.example.com`.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -1445,18 +1487,22 @@ spec:
             default:
               observedGeneration: -1
             description: |-
-              The state of the cluster when the operator last reconciled it. Values that change continuously may be 30 seconds
-              old.
+              The state of the cluster when the operator last reconciled it. Values that change continuously
+              may be 30 seconds old.
             properties:
               certificateIssuer:
-                description: Source of the members' certificates, and the change to another one; absent until the members use TLS.
+                description: |-
+                  Source of the members' certificates, and the change to another one; absent until the members
+                  use TLS.
                 properties:
                   cancelled:
                     description: Number of the last source to which a change was cancelled.
                     format: int32
                     type: integer
                   other:
-                    description: 'The other source during a change: the next one, or the former one as soon as the members present the new certificates.'
+                    description: |-
+                      The other source during a change: the next one, or the former one as soon as the members
+                      present the new certificates.
                     properties:
                       certManager:
                         description: Issuers of cert-manager.
@@ -1519,7 +1565,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it is 0, the names of the Secrets with these certificates end with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -1621,7 +1669,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it is 0, the names of the Secrets with these certificates end with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -1671,7 +1721,9 @@ spec:
                   type: object
                 type: array
               clusterId:
-                description: Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never removed afterwards.
+                description: |-
+                  Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never
+                  removed afterwards.
                 type: string
               compaction:
                 description: 'The operator''s last compaction: its revision and time.'
@@ -1729,8 +1781,9 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
-                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the
+                  MetaStoreTask that last replaced it with a backup; absent if there was none. It is recorded
+                  before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -1743,8 +1796,8 @@ spec:
                 type: string
               letGo:
                 description: |-
-                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which happens even if the
-                  cluster is paused.
+                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which
+                  happens even if the cluster is paused.
                 type: string
               members:
                 description: Members, by ordinal.
@@ -1800,10 +1853,14 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               migration:
-                description: Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other times.
+                description: |-
+                  Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other
+                  times.
                 properties:
                   lastWriteTime:
-                    description: Time when a newer revision was last found. It advances as long as the source receives writes.
+                    description: |-
+                      Time when a newer revision was last found. It advances as long as the source receives
+                      writes.
                     format: date-time
                     type: string
                   revision:
@@ -1816,7 +1873,9 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: The operation in progress, from its first step to its last; absent if nothing is left to do or a user must act.
+                description: |-
+                  The operation in progress, from its first step to its last; absent if nothing is left to do
+                  or a user must act.
                 properties:
                   kind:
                     description: The purpose, such as `ScalingOut`.
@@ -1851,14 +1910,14 @@ spec:
                 type: integer
               revision:
                 description: |-
-                  The highest revision that any member has reported, including data that a backup has replaced since: clients may
-                  have seen it.
+                  The highest revision that any member has reported, including data that a backup has replaced
+                  since: clients may have seen it.
                 format: int64
                 type: integer
               revisions:
                 description: |-
-                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own compactions remove no newer
-                  history.
+                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own
+                  compactions remove no newer history.
                 items:
                   description: A revision and its time.
                   properties:
@@ -1896,13 +1955,17 @@ spec:
                     - template
                     type: object
                   held:
-                    description: Hash of the template that members keep for now, because only a new operator version requests another one.
+                    description: |-
+                      Hash of the template that members keep for now, because only a new operator version requests
+                      another one.
                     type: string
                   operator:
                     description: Version of the operator that last reconciled the cluster, and its default image for members.
                     type: string
                   restart:
-                    description: The last restart that was requested with `kubectl rollout restart` or `kubectl metastore restart`.
+                    description: |-
+                      The last restart that was requested with `kubectl rollout restart` or
+                      `kubectl metastore restart`.
                     properties:
                       pods:
                         description: UIDs of the pods that still have to restart.
@@ -1910,18 +1973,20 @@ spec:
                           type: string
                         type: array
                       request:
-                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the StatefulSet.
+                        description: |-
+                          Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the
+                          StatefulSet.
                         type: string
                     type: object
                   template:
                     description: |-
-                      Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the
-                      template.
+                      Hash of the last pod template that all members ran. The ControllerRevision
+                      `<cluster>-<hash>` contains the template.
                     type: string
                   usedApprovals:
                     description: |-
-                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at most 32. They approve no other
-                      one.
+                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at
+                      most 32. They approve no other one.
                     items:
                       type: string
                     type: array
@@ -1983,17 +2048,19 @@ spec:
                 - ordinal
                 x-kubernetes-list-type: map
               survivor:
-                description: Ordinal of the member from which the cluster is being recovered. It is recorded before any pod is stopped.
+                description: |-
+                  Ordinal of the member from which the cluster is being recovered. It is recorded before any
+                  pod is stopped.
                 format: int32
                 type: integer
               taskHistory:
                 description: |-
-                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and spec is not run
-                  again.
+                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and
+                  spec is not run again.
                 items:
                   description: |-
-                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so that the same task is
-                    not run twice.
+                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so
+                    that the same task is not run twice.
                   properties:
                     finishedAt:
                       description: Time when it finished; absent while it runs, and if it was deleted before.
@@ -2026,7 +2093,9 @@ spec:
                   type: object
                 type: array
               tlsPending:
-                description: Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected, or disabled again.
+                description: |-
+                  Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected,
+                  or disabled again.
                 type: boolean
               updatedMembers:
                 default: 0
@@ -2037,7 +2106,9 @@ spec:
                 description: Lowest version that a member runs.
                 type: string
               volumes:
-                description: The volume of each member. It is recorded before an empty volume is used, so that no volume is used twice.
+                description: |-
+                  The volume of each member. It is recorded before an empty volume is used, so that no volume
+                  is used twice.
                 items:
                   description: The volume of a member.
                   properties:
@@ -2136,17 +2207,19 @@ spec:
                 properties:
                   enabled:
                     default: false
-                    description: Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and roles except root.
+                    description: |-
+                      Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and
+                      roles except root.
                     type: boolean
                   jwt:
                     description: |-
-                      JSON web tokens for clients that authenticate with a password: members sign them and do not store them. Simple
-                      tokens if absent.
+                      JSON web tokens for clients that authenticate with a password: members sign them and do not
+                      store them. Simple tokens if absent.
                     properties:
                       secretName:
                         description: |-
-                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For these the operator
-                          creates one if absent.
+                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For
+                          these the operator creates one if absent.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2184,7 +2257,9 @@ spec:
                     type: string
                 type: object
               autoCompaction:
-                description: How much history the members retain automatically. If absent, they remove none, as kube-apiserver requires.
+                description: |-
+                  How much history the members retain automatically. If absent, they remove none, as
+                  kube-apiserver requires.
                 properties:
                   mode:
                     description: Unit of `retention`.
@@ -2206,14 +2281,15 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
-                  `status.clusterId` exists.
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is
+                  complete, and removed as soon as `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
-                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's volume receives its data
-                      and all changes until the annotation `metastore.io/finish-migration: "true"` declares that its clients are stopped.
-                      Then the new cluster starts.
+                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's
+                      volume receives its data and all changes until the annotation
+                      `metastore.io/finish-migration: "true"` declares that its clients are stopped. Then the new
+                      cluster starts.
                     properties:
                       endpoints:
                         description: Client URLs of its members, such as `https://etcd-0.etcd:2379`.
@@ -2226,13 +2302,15 @@ spec:
                         type: array
                       tlsSecretName:
                         description: |-
-                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if clients need a
-                          certificate.
+                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if
+                          clients need a certificate.
                         maxLength: 253
                         minLength: 1
                         type: string
                       userSecretName:
-                        description: Secret with `username` and `password` of a user with the role root, if authentication is enabled.
+                        description: |-
+                          Secret with `username` and `password` of a user with the role root, if authentication is
+                          enabled.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2240,7 +2318,9 @@ spec:
                     - endpoints
                     type: object
                   restore:
-                    description: The backup to restore. The first member restores it, and the others receive the data from that member.
+                    description: |-
+                      The backup to restore. The first member restores it, and the others receive the data from
+                      that member.
                     properties:
                       azure:
                         description: A file in a container of Azure Blob Storage. `path` names the file.
@@ -2337,8 +2417,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this time, or after `until.time`.
@@ -2360,8 +2440,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -2380,8 +2461,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -2419,8 +2501,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -2432,8 +2514,8 @@ spec:
                           rule: '!has(self.kmsKeyId) || (has(self.serverSideEncryption) && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including this revision.
@@ -2513,7 +2595,9 @@ spec:
                     minimum: 1.0
                     type: integer
                   trafficDistribution:
-                    description: Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others need 1.34.
+                    description: |-
+                      Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others
+                      need 1.34.
                     enum:
                     - PreferClose
                     - PreferSameZone
@@ -2550,22 +2634,24 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
-                      at most once a day; never if absent.
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if
+                      it is at least 8 MiB, and at most once a day; never if absent.
                     format: int32
                     maximum: 95.0
                     minimum: 10.0
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
-                      skipped.
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was
+                      missed by more than an hour is skipped.
                     maxLength: 64
                     minLength: 1
                     type: string
                 type: object
               deletionProtection:
-                description: While true, Kubernetes refuses to delete the cluster and its namespace. The condition `DeletionProtected` confirms it.
+                description: |-
+                  While true, Kubernetes refuses to delete the cluster and its namespace. The condition
+                  `DeletionProtected` confirms it.
                 type: boolean
               engine:
                 default: RocksDB
@@ -2682,8 +2768,8 @@ spec:
                 type: object
               haltedMember:
                 description: |-
-                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
-                  others have a quorum without it, and restarted if they lose it.
+                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It
+                  is stopped once the others have a quorum without it, and restarted if they lose it.
                 format: int32
                 maximum: 8.0
                 minimum: 0.0
@@ -2693,7 +2779,9 @@ spec:
                 description: While true, no member runs. The volumes remain, and the members return with their data.
                 type: boolean
               image:
-                description: Image of the members. Add a tag only if it differs from the version. The operator's default image if empty.
+                description: |-
+                  Image of the members. Add a tag only if it differs from the version. The operator's default
+                  image if empty.
                 maxLength: 512
                 minLength: 1
                 type: string
@@ -2725,7 +2813,9 @@ spec:
                 description: Which other pods can connect.
                 properties:
                   clients:
-                    description: Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all if empty.
+                    description: |-
+                      Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all
+                      if empty.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of fields are allowed
                       properties:
@@ -2822,7 +2912,9 @@ spec:
                 type: object
               paused:
                 default: false
-                description: While true, the operator makes no changes except to renew expiring certificates. It still updates the status.
+                description: |-
+                  While true, the operator makes no changes except to renew expiring certificates. It still
+                  updates the status.
                 type: boolean
               pod:
                 default:
@@ -2841,7 +2933,9 @@ spec:
                     - message: annotations under metastore.io/ are the operator's
                       rule: self.all(name, !name.startsWith('metastore.io/'))
                   env:
-                    description: Environment variables of the members. Flags are set in `extraArgs`, not by variables such as `ETCD_LOG_LEVEL`.
+                    description: |-
+                      Environment variables of the members. Flags are set in `extraArgs`, not by variables such as
+                      `ETCD_LOG_LEVEL`.
                     items:
                       description: EnvVar represents an environment variable present in a Container.
                       properties:
@@ -2977,8 +3071,9 @@ spec:
                       rule: self.all(label, !label.startsWith('metastore.io/') && !(label in ['app.kubernetes.io/instance', 'app.kubernetes.io/managed-by', 'app.kubernetes.io/name', 'app.kubernetes.io/version']))
                   template:
                     description: |-
-                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
-                      command, its data volume and the pod's address cannot be changed.
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's
+                      container is `metastore`. Its command, its data volume and the pod's address cannot be
+                      changed.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
@@ -2990,12 +3085,16 @@ spec:
                     type: integer
                 type: object
               quotaBackendBytes:
-                description: Size of the data in bytes above which a member rejects writes until enough space is free; 2 GiB if absent.
+                description: |-
+                  Size of the data in bytes above which a member rejects writes until enough space is free; 2
+                  GiB if absent.
                 format: int64
                 minimum: 16777216.0
                 type: integer
               quotas:
-                description: Limits for parts of the data, and the recovery of a full store. A change restarts the members.
+                description: |-
+                  Limits for parts of the data, and the recovery of a full store. A change restarts the
+                  members.
                 properties:
                   groupDepth:
                     description: Number of path segments by which keys outside of `/registry/` are grouped; 1 if absent.
@@ -3011,14 +3110,16 @@ spec:
                     type: string
                   groupPercent:
                     description: |-
-                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in percent; 0 for no limit, 50 if
-                      absent.
+                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in
+                      percent; 0 for no limit, 50 if absent.
                     format: int32
                     maximum: 100.0
                     minimum: 0.0
                     type: integer
                   prefixes:
-                    description: Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes continue.
+                    description: |-
+                      Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes
+                      continue.
                     items:
                       description: Limits for the keys with a prefix.
                       properties:
@@ -3057,7 +3158,9 @@ spec:
                     - prefix
                     x-kubernetes-list-type: map
                   recovery:
-                    description: Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes` if absent.
+                    description: |-
+                      Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes`
+                      if absent.
                     enum:
                     - Kubernetes
                     - Always
@@ -3066,7 +3169,9 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: 'Number of voting members. Use an odd number: four members tolerate no more failures than three.'
+                description: |-
+                  Number of voting members. Use an odd number: four members tolerate no more failures than
+                  three.
                 format: int32
                 maximum: 9.0
                 minimum: 1.0
@@ -3118,16 +3223,17 @@ spec:
                   progressDeadlineSeconds:
                     default: 600
                     description: |-
-                      Time in seconds within which an updated member must become ready; otherwise the change is reverted. Members that
-                      took long to start before have more time.
+                      Time in seconds within which an updated member must become ready; otherwise the change is
+                      reverted. Members that took long to start before have more time.
                     format: int64
                     minimum: 10.0
                     type: integer
                   supervised:
                     default: false
                     description: |-
-                      Whether the last member, which is the leader, is updated only after you approve the rollout with the annotation
-                      `metastore.io/approve-rollout`. The condition Progressing contains the required value.
+                      Whether the last member, which is the leader, is updated only after you approve the rollout
+                      with the annotation `metastore.io/approve-rollout`. The condition Progressing contains the
+                      required value.
                     type: boolean
                 type: object
               scheduling:
@@ -3140,13 +3246,14 @@ spec:
                   forbidInterruption:
                     default: false
                     description: |-
-                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is interrupted by each
-                      eviction; with the default, nodes can still be drained and changes rolled out.
+                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is
+                      interrupted by each eviction; with the default, nodes can still be drained and changes
+                      rolled out.
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
-                      Kubernetes 1.35, whose pods have their zone as a label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's
+                      chart, or Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -3322,7 +3429,9 @@ spec:
                     type: array
                   zones:
                     default: Preferred
-                    description: Whether members can share a zone. `Required` distributes them evenly over at least two zones.
+                    description: |-
+                      Whether members can share a zone. `Required` distributes them evenly over at least two
+                      zones.
                     enum:
                     - Preferred
                     - Required
@@ -3336,23 +3445,24 @@ spec:
                 properties:
                   className:
                     description: |-
-                      Storage class of the volumes; the default class if absent. If it changes, the members move to volumes of the new
-                      class one by one, and receive their data from the others.
+                      Storage class of the volumes; the default class if absent. If it changes, the members move
+                      to volumes of the new class one by one, and receive their data from the others.
                     maxLength: 253
                     minLength: 1
                     type: string
                   replaceAfterSeconds:
                     description: |-
-                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
-                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt
+                      on another node. Choose more than a reboot takes. If absent, that happens only when the node
+                      is deleted. Both need `watchNodes` in the operator's chart.
                     format: int32
                     minimum: 10.0
                     type: integer
                   retention:
                     default: Retain
                     description: |-
-                      What happens to the volumes when the cluster is deleted. A later cluster of the same name reuses retained
-                      volumes.
+                      What happens to the volumes when the cluster is deleted. A later cluster of the same name
+                      reuses retained volumes.
                     enum:
                     - Retain
                     - Delete
@@ -3360,8 +3470,8 @@ spec:
                   size:
                     default: 8Gi
                     description: |-
-                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
-                      new volumes one by one.
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a
+                      smaller size the members move to new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
@@ -3378,8 +3488,9 @@ spec:
                 properties:
                   certManager:
                     description: |-
-                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are absent. If the source of the
-                      certificates changes, members and clients move to the new one in phases, and you approve the last ones.
+                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are
+                      absent. If the source of the certificates changes, members and clients move to the new one
+                      in phases, and you approve the last ones.
                     properties:
                       clientIssuer:
                         description: Issuer of the certificates for the client port.
@@ -3443,25 +3554,27 @@ spec:
                     description: The client port.
                     properties:
                       passwordPort:
-                        description: Whether port 2377 accepts TLS clients without a certificate, which authenticate with a password. It needs `auth.enabled`.
+                        description: |-
+                          Whether port 2377 accepts TLS clients without a certificate, which authenticate with a
+                          password. It needs `auth.enabled`.
                         type: boolean
                       plaintext:
                         default: false
                         description: |-
-                          Whether clients without TLS are also accepted, until all have certificates: on port 2379 together with the
-                          others, and on port 2378.
+                          Whether clients without TLS are also accepted, until all have certificates: on port 2379
+                          together with the others, and on port 2378.
                         type: boolean
                     type: object
                   enabled:
                     default: true
                     description: |-
-                      Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
-                      together with `client.plaintext`, but not disabled again.
+                      Whether members use TLS for clients and for each other, and require certificates. It can be
+                      enabled later, together with `client.plaintext`, but not disabled again.
                     type: boolean
                   extraSans:
                     description: |-
-                      Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
-                      `*.example.com`.
+                      Additional names and IP addresses at which clients reach the members, such as
+                      `orders.example.com` or `*.example.com`.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -3521,18 +3634,22 @@ spec:
             default:
               observedGeneration: -1
             description: |-
-              The state of the cluster when the operator last reconciled it. Values that change continuously may be 30 seconds
-              old.
+              The state of the cluster when the operator last reconciled it. Values that change continuously
+              may be 30 seconds old.
             properties:
               certificateIssuer:
-                description: Source of the members' certificates, and the change to another one; absent until the members use TLS.
+                description: |-
+                  Source of the members' certificates, and the change to another one; absent until the members
+                  use TLS.
                 properties:
                   cancelled:
                     description: Number of the last source to which a change was cancelled.
                     format: int32
                     type: integer
                   other:
-                    description: 'The other source during a change: the next one, or the former one as soon as the members present the new certificates.'
+                    description: |-
+                      The other source during a change: the next one, or the former one as soon as the members
+                      present the new certificates.
                     properties:
                       certManager:
                         description: Issuers of cert-manager.
@@ -3595,7 +3712,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it is 0, the names of the Secrets with these certificates end with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -3697,7 +3816,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it is 0, the names of the Secrets with these certificates end with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -3747,7 +3868,9 @@ spec:
                   type: object
                 type: array
               clusterId:
-                description: Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never removed afterwards.
+                description: |-
+                  Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never
+                  removed afterwards.
                 type: string
               compaction:
                 description: 'The operator''s last compaction: its revision and time.'
@@ -3805,8 +3928,9 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
-                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the
+                  MetaStoreTask that last replaced it with a backup; absent if there was none. It is recorded
+                  before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -3819,8 +3943,8 @@ spec:
                 type: string
               letGo:
                 description: |-
-                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which happens even if the
-                  cluster is paused.
+                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which
+                  happens even if the cluster is paused.
                 type: string
               members:
                 description: Members, by ordinal.
@@ -3876,10 +4000,14 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               migration:
-                description: Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other times.
+                description: |-
+                  Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other
+                  times.
                 properties:
                   lastWriteTime:
-                    description: Time when a newer revision was last found. It advances as long as the source receives writes.
+                    description: |-
+                      Time when a newer revision was last found. It advances as long as the source receives
+                      writes.
                     format: date-time
                     type: string
                   revision:
@@ -3892,7 +4020,9 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: The operation in progress, from its first step to its last; absent if nothing is left to do or a user must act.
+                description: |-
+                  The operation in progress, from its first step to its last; absent if nothing is left to do
+                  or a user must act.
                 properties:
                   kind:
                     description: The purpose, such as `ScalingOut`.
@@ -3927,14 +4057,14 @@ spec:
                 type: integer
               revision:
                 description: |-
-                  The highest revision that any member has reported, including data that a backup has replaced since: clients may
-                  have seen it.
+                  The highest revision that any member has reported, including data that a backup has replaced
+                  since: clients may have seen it.
                 format: int64
                 type: integer
               revisions:
                 description: |-
-                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own compactions remove no newer
-                  history.
+                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own
+                  compactions remove no newer history.
                 items:
                   description: A revision and its time.
                   properties:
@@ -3972,13 +4102,17 @@ spec:
                     - template
                     type: object
                   held:
-                    description: Hash of the template that members keep for now, because only a new operator version requests another one.
+                    description: |-
+                      Hash of the template that members keep for now, because only a new operator version requests
+                      another one.
                     type: string
                   operator:
                     description: Version of the operator that last reconciled the cluster, and its default image for members.
                     type: string
                   restart:
-                    description: The last restart that was requested with `kubectl rollout restart` or `kubectl metastore restart`.
+                    description: |-
+                      The last restart that was requested with `kubectl rollout restart` or
+                      `kubectl metastore restart`.
                     properties:
                       pods:
                         description: UIDs of the pods that still have to restart.
@@ -3986,18 +4120,20 @@ spec:
                           type: string
                         type: array
                       request:
-                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the StatefulSet.
+                        description: |-
+                          Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the
+                          StatefulSet.
                         type: string
                     type: object
                   template:
                     description: |-
-                      Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the
-                      template.
+                      Hash of the last pod template that all members ran. The ControllerRevision
+                      `<cluster>-<hash>` contains the template.
                     type: string
                   usedApprovals:
                     description: |-
-                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at most 32. They approve no other
-                      one.
+                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at
+                      most 32. They approve no other one.
                     items:
                       type: string
                     type: array
@@ -4059,17 +4195,19 @@ spec:
                 - ordinal
                 x-kubernetes-list-type: map
               survivor:
-                description: Ordinal of the member from which the cluster is being recovered. It is recorded before any pod is stopped.
+                description: |-
+                  Ordinal of the member from which the cluster is being recovered. It is recorded before any
+                  pod is stopped.
                 format: int32
                 type: integer
               taskHistory:
                 description: |-
-                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and spec is not run
-                  again.
+                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and
+                  spec is not run again.
                 items:
                   description: |-
-                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so that the same task is
-                    not run twice.
+                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so
+                    that the same task is not run twice.
                   properties:
                     finishedAt:
                       description: Time when it finished; absent while it runs, and if it was deleted before.
@@ -4102,7 +4240,9 @@ spec:
                   type: object
                 type: array
               tlsPending:
-                description: Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected, or disabled again.
+                description: |-
+                  Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected,
+                  or disabled again.
                 type: boolean
               updatedMembers:
                 default: 0
@@ -4113,7 +4253,9 @@ spec:
                 description: Lowest version that a member runs.
                 type: string
               volumes:
-                description: The volume of each member. It is recorded before an empty volume is used, so that no volume is used twice.
+                description: |-
+                  The volume of each member. It is recorded before an empty volume is used, so that no volume
+                  is used twice.
                 items:
                   description: The volume of a member.
                   properties:

@@ -67,13 +67,15 @@ spec:
                     type: array
                 type: object
               detachCopy:
-                description: 'Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and the data of its first member.'
+                description: |-
+                  Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and
+                  the data of its first member.
                 properties:
                   revisionBump:
                     default: 1000000000
                     description: |-
-                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
-                      revision and the history.
+                      Number that is added to the revision, so that clients of the original with a cache read all
+                      data again. 0 keeps the revision and the history.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -92,8 +94,8 @@ spec:
                 type: object
               recoverQuorum:
                 description: |-
-                  Recovers the cluster from one survivor after most members are permanently lost. Writes that the survivor has not
-                  received are lost.
+                  Recovers the cluster from one survivor after most members are permanently lost. Writes that
+                  the survivor has not received are lost.
                 properties:
                   confirm:
                     description: UID of the cluster, so that no other cluster is recovered by mistake.
@@ -106,8 +108,9 @@ spec:
                     type: boolean
                   revisionBump:
                     description: |-
-                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
-                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                      Number that is added to the revision, so that clients with a cache read all data again. 0
+                      keeps the revision and the history. The default is 1000000000 for a store of Kubernetes, and
+                      0 for others.
                     format: int64
                     maximum: 1000000000000.0
                     minimum: 0.0
@@ -128,8 +131,8 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
-                      node.
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without
+                      confirmation by the node.
                     type: boolean
                   ordinal:
                     description: Ordinal of the member.
@@ -246,8 +249,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this time, or after `until.time`.
@@ -269,8 +272,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -289,8 +293,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -328,8 +333,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -341,8 +346,8 @@ spec:
                           rule: '!has(self.kmsKeyId) || (has(self.serverSideEncryption) && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including this revision.
@@ -426,15 +431,17 @@ spec:
                 x-kubernetes-list-type: map
               fencedPod:
                 description: |-
-                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the task. Later pods are
-                  not deleted without confirmation by their nodes.
+                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the
+                  task. Later pods are not deleted without confirmation by their nodes.
                 type: string
               finishedAt:
                 description: Time when it finished.
                 format: date-time
                 type: string
               memberId:
-                description: ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not replaced again.
+                description: |-
+                  ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not
+                  replaced again.
                 type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -445,8 +452,8 @@ spec:
                 properties:
                   behind:
                     description: |-
-                      Number of log entries that another member has and the survivor lacks; absent unless the logs of all members that
-                      may have data are known.
+                      Number of log entries that another member has and the survivor lacks; absent unless the logs
+                      of all members that may have data are known.
                     format: int64
                     type: integer
                   keptClaims:
@@ -537,13 +544,15 @@ spec:
                     type: array
                 type: object
               detachCopy:
-                description: 'Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and the data of its first member.'
+                description: |-
+                  Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and
+                  the data of its first member.
                 properties:
                   revisionBump:
                     default: 1000000000
                     description: |-
-                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
-                      revision and the history.
+                      Number that is added to the revision, so that clients of the original with a cache read all
+                      data again. 0 keeps the revision and the history.
                     format: int64
                     minimum: 0.0
                     type: integer
@@ -562,8 +571,8 @@ spec:
                 type: object
               recoverQuorum:
                 description: |-
-                  Recovers the cluster from one survivor after most members are permanently lost. Writes that the survivor has not
-                  received are lost.
+                  Recovers the cluster from one survivor after most members are permanently lost. Writes that
+                  the survivor has not received are lost.
                 properties:
                   confirm:
                     description: UID of the cluster, so that no other cluster is recovered by mistake.
@@ -576,8 +585,9 @@ spec:
                     type: boolean
                   revisionBump:
                     description: |-
-                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
-                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                      Number that is added to the revision, so that clients with a cache read all data again. 0
+                      keeps the revision and the history. The default is 1000000000 for a store of Kubernetes, and
+                      0 for others.
                     format: int64
                     maximum: 1000000000000.0
                     minimum: 0.0
@@ -598,8 +608,8 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
-                      node.
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without
+                      confirmation by the node.
                     type: boolean
                   ordinal:
                     description: Ordinal of the member.
@@ -716,8 +726,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this time, or after `until.time`.
@@ -739,8 +749,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0.0
                         type: integer
@@ -759,8 +770,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -798,8 +810,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -811,8 +823,8 @@ spec:
                           rule: '!has(self.kmsKeyId) || (has(self.serverSideEncryption) && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including this revision.
@@ -896,15 +908,17 @@ spec:
                 x-kubernetes-list-type: map
               fencedPod:
                 description: |-
-                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the task. Later pods are
-                  not deleted without confirmation by their nodes.
+                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the
+                  task. Later pods are not deleted without confirmation by their nodes.
                 type: string
               finishedAt:
                 description: Time when it finished.
                 format: date-time
                 type: string
               memberId:
-                description: ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not replaced again.
+                description: |-
+                  ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not
+                  replaced again.
                 type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -915,8 +929,8 @@ spec:
                 properties:
                   behind:
                     description: |-
-                      Number of log entries that another member has and the survivor lacks; absent unless the logs of all members that
-                      may have data are known.
+                      Number of log entries that another member has and the survivor lacks; absent unless the logs
+                      of all members that may have data are known.
                     format: int64
                     type: integer
                   keptClaims:

@@ -42,8 +42,9 @@ spec:
             properties:
               certificateSecretName:
                 description: |-
-                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key` and `ca.crt`. It renews the
-                  certificate automatically, and the Secret is deleted with the user. An existing Secret is not changed.
+                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key`
+                  and `ca.crt`. It renews the certificate automatically, and the Secret is deleted with the
+                  user. An existing Secret is not changed.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -52,9 +53,9 @@ spec:
                   rule: self.matches('^[a-z0-9]+(([.]|-+)[a-z0-9]+)*$')
               certificateSecretNamespace:
                 description: |-
-                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must exist, with the annotation
-                  `metastore.io/certificate-of: <namespace>/<name>` of this object. When this object is deleted, the operator removes the
-                  certificate from the Secret.
+                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must
+                  exist, with the annotation `metastore.io/certificate-of: <namespace>/<name>` of this object.
+                  When this object is deleted, the operator removes the certificate from the Secret.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -67,7 +68,9 @@ spec:
                 minLength: 1
                 type: string
               passwordSecret:
-                description: The password; if absent, the user authenticates with a certificate whose common name is the user's.
+                description: |-
+                  The password; if absent, the user authenticates with a certificate whose common name is the
+                  user's.
                 properties:
                   key:
                     default: password
@@ -189,8 +192,9 @@ spec:
             properties:
               certificateSecretName:
                 description: |-
-                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key` and `ca.crt`. It renews the
-                  certificate automatically, and the Secret is deleted with the user. An existing Secret is not changed.
+                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key`
+                  and `ca.crt`. It renews the certificate automatically, and the Secret is deleted with the
+                  user. An existing Secret is not changed.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -199,9 +203,9 @@ spec:
                   rule: self.matches('^[a-z0-9]+(([.]|-+)[a-z0-9]+)*$')
               certificateSecretNamespace:
                 description: |-
-                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must exist, with the annotation
-                  `metastore.io/certificate-of: <namespace>/<name>` of this object. When this object is deleted, the operator removes the
-                  certificate from the Secret.
+                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must
+                  exist, with the annotation `metastore.io/certificate-of: <namespace>/<name>` of this object.
+                  When this object is deleted, the operator removes the certificate from the Secret.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -214,7 +218,9 @@ spec:
                 minLength: 1
                 type: string
               passwordSecret:
-                description: The password; if absent, the user authenticates with a certificate whose common name is the user's.
+                description: |-
+                  The password; if absent, the user authenticates with a certificate whose common name is the
+                  user's.
                 properties:
                   key:
                     default: password
