@@ -17,7 +17,9 @@ fn the_smallest_failure_can_be_repeated() {
         "--members=3",
         "--seconds=10",
         "--faults",
-        "--seeds=3..200",
+        // The stale read of this seed needs no other clients. Any change of the member's use of
+        // random numbers, even a new `HashMap`, can require another seed.
+        "--seeds=13..200",
     ]);
     assert!(!ended.status.success(), "no seed has failed");
     assert!(report.contains("is the leader in term"), "{report}");
