@@ -37,8 +37,8 @@ const SERVING_FILES: [&str; 7] = [
     // It only copies bytes, and has no guards.
     "command/gateway.rs",
     "command/port.rs",
-    "serve.rs",
     "serve/client_ports.rs",
+    "serve/member.rs",
     "serve/peer_port.rs",
     "serve/repair.rs",
     "serve/switch.rs",
