@@ -1,11 +1,3 @@
 #!/usr/bin/env bash
 # Compiles a crate of this project in .ci/run. clippy lints it meanwhile, so it needs no pass of its own over all dependencies.
-set -euo pipefail
-
-# These tests take longer to optimise than to run. cargo has only one level for a library and its tests.
-if [[ " $* " == *" --test "* ]]; then
-  case "${CARGO_PKG_NAME#metastore-}/$CARGO_CRATE_NAME" in
-    api/* | change-archive/* | data-dir/* | migration/* | node/* | peer/* | plan/scenarios | proto/* | raft/* | simulation/* | transport/*) set -- "$@" -C opt-level=0 ;;
-  esac
-fi
-exec clippy-driver "$@"
+exec "$(dirname "$0")/../scripts/wrapper/unoptimised-tests.sh" clippy-driver "$@"

@@ -38,5 +38,10 @@ if needs librocksdb_sys; then
   export ROCKSDB_LIB_DIR="${archive%/*}" ROCKSDB_STATIC=1
 fi
 
+if [[ "$command" != bench && ! " ${arguments[*]} " =~ \ (-r|--release|--profile)[\ =] ]]; then
+  # With the path of the wrapper instead of its name, cargo would compile each clone again.
+  export PATH="$root/scripts/wrapper:$PATH" RUSTC_WORKSPACE_WRAPPER="${RUSTC_WORKSPACE_WRAPPER:-unoptimised-tests.sh}"
+fi
+
 checkout="$(scripts/select-checkout.sh)"
 exec cargo "$command" --manifest-path "$checkout/$(realpath --relative-to=. "$manifest")" "${arguments[@]}" "$@"
