@@ -87,8 +87,8 @@ spec:
         properties:
           spec:
             description: |-
-              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A schedule deletes the
-              files of its expired backups together with the objects.
+              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A
+              schedule deletes the files of its expired backups together with the objects.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -97,14 +97,15 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives the changes since the backup next to its file, so that the cluster can be restored to any later point
-                  in time. If a schedule created the backup, archiving ends when a later backup takes over.
+                  Archives the changes since the backup next to its file, so that the cluster can be restored
+                  to any later point in time. If a schedule created the backup, archiving ends when a later
+                  backup takes over.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60
                     minimum: 1
@@ -112,14 +113,16 @@ spec:
                 type: object
               copyOf:
                 description: |-
-                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then are copied as well.
-                  No member is needed. The copy is read again and has the SHA-256 of its original; `verify` has no effect.
+                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then
+                  are copied as well. No member is needed. The copy is read again and has the SHA-256 of its
+                  original; `verify` has no effect.
                 maxLength: 253
                 minLength: 1
                 type: string
               destination:
-                description: 'Location of the file: `<name>-<first 8 digits of the
-                  uid>.db.gz` in the directory `path`, compressed with gzip.'
+                description: |-
+                  Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`,
+                  compressed with gzip.
                 properties:
                   azure:
                     description: A container of Azure Blob Storage.
@@ -231,8 +234,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -274,8 +278,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -367,8 +371,9 @@ spec:
                 description: Location of the file.
                 type: string
               mayHaveChanges:
-                description: 'Whether a copy may have archived changes: it has none
-                  if its original had none. Absent if unknown.'
+                description: |-
+                  Whether a copy may have archived changes: it has none if its original had none. Absent if
+                  unknown.
                 type: boolean
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -390,8 +395,9 @@ spec:
                 format: date-time
                 type: string
               version:
-                description: etcd's storage version of the file, such as `3.7.0`.
-                  etcd can restore it from that version on.
+                description: |-
+                  etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version
+                  on.
                 type: string
             type: object
         required:
@@ -440,8 +446,8 @@ spec:
         properties:
           spec:
             description: |-
-              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A schedule deletes the
-              files of its expired backups together with the objects.
+              A copy of a cluster's data, in etcd's format. Deleting the object does not delete its file. A
+              schedule deletes the files of its expired backups together with the objects.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -450,14 +456,15 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives the changes since the backup next to its file, so that the cluster can be restored to any later point
-                  in time. If a schedule created the backup, archiving ends when a later backup takes over.
+                  Archives the changes since the backup next to its file, so that the cluster can be restored
+                  to any later point in time. If a schedule created the backup, archiving ends when a later
+                  backup takes over.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60
                     minimum: 1
@@ -465,14 +472,16 @@ spec:
                 type: object
               copyOf:
                 description: |-
-                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then are copied as well.
-                  No member is needed. The copy is read again and has the SHA-256 of its original; `verify` has no effect.
+                  Name of the MetaStoreBackup of which this is a copy. The changes that are archived by then
+                  are copied as well. No member is needed. The copy is read again and has the SHA-256 of its
+                  original; `verify` has no effect.
                 maxLength: 253
                 minLength: 1
                 type: string
               destination:
-                description: 'Location of the file: `<name>-<first 8 digits of the
-                  uid>.db.gz` in the directory `path`, compressed with gzip.'
+                description: |-
+                  Location of the file: `<name>-<first 8 digits of the uid>.db.gz` in the directory `path`,
+                  compressed with gzip.
                 properties:
                   azure:
                     description: A container of Azure Blob Storage.
@@ -584,8 +593,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -627,8 +637,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -720,8 +730,9 @@ spec:
                 description: Location of the file.
                 type: string
               mayHaveChanges:
-                description: 'Whether a copy may have archived changes: it has none
-                  if its original had none. Absent if unknown.'
+                description: |-
+                  Whether a copy may have archived changes: it has none if its original had none. Absent if
+                  unknown.
                 type: boolean
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -743,8 +754,9 @@ spec:
                 format: date-time
                 type: string
               version:
-                description: etcd's storage version of the file, such as `3.7.0`.
-                  etcd can restore it from that version on.
+                description: |-
+                  etcd's storage version of the file, such as `3.7.0`. etcd can restore it from that version
+                  on.
                 type: string
             type: object
         required:
@@ -812,8 +824,8 @@ spec:
         properties:
           spec:
             description: |-
-              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one backup makes up for all
-              missed times. Deleting the schedule does not delete its backups.
+              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one
+              backup makes up for all missed times. Deleting the schedule does not delete its backups.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -822,22 +834,23 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
-                  archiving cannot continue, another backup is created.
+                  Archives all changes continuously, so that the cluster can be restored to any point in time
+                  since a backup. If archiving cannot continue, another backup is created.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60
                     minimum: 1
                     type: integer
                 type: object
               copies:
-                description: Copies each successful backup to a second location. Existing
-                  copies remain when this is removed.
+                description: |-
+                  Copies each successful backup to a second location. Existing copies remain when this is
+                  removed.
                 properties:
                   destination:
                     description: Location where copies are written.
@@ -952,8 +965,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -996,8 +1010,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -1026,8 +1040,9 @@ spec:
                         minimum: 1
                         type: integer
                       daily:
-                        description: Number of days for which the last backup is also
-                          retained, in UTC; days without a backup do not count.
+                        description: |-
+                          Number of days for which the last backup is also retained, in UTC; days without a backup do
+                          not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
@@ -1040,23 +1055,25 @@ spec:
                         minimum: 1
                         type: integer
                       hourly:
-                        description: Number of hours for which the last backup is
-                          also retained, in UTC; hours without a backup do not count.
+                        description: |-
+                          Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                          do not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
                         type: integer
                       monthly:
-                        description: Number of months for which the last backup is
-                          also retained, in UTC; months without a backup do not count.
+                        description: |-
+                          Number of months for which the last backup is also retained, in UTC; months without a backup
+                          do not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
                         type: integer
                       weekly:
                         description: |-
-                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                          do not count.
+                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                          weeks without a backup do not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
@@ -1178,8 +1195,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1221,8 +1239,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -1251,8 +1269,9 @@ spec:
                     minimum: 1
                     type: integer
                   daily:
-                    description: Number of days for which the last backup is also
-                      retained, in UTC; days without a backup do not count.
+                    description: |-
+                      Number of days for which the last backup is also retained, in UTC; days without a backup do
+                      not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -1265,23 +1284,25 @@ spec:
                     minimum: 1
                     type: integer
                   hourly:
-                    description: Number of hours for which the last backup is also
-                      retained, in UTC; hours without a backup do not count.
+                    description: |-
+                      Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                      do not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
                     type: integer
                   monthly:
-                    description: Number of months for which the last backup is also
-                      retained, in UTC; months without a backup do not count.
+                    description: |-
+                      Number of months for which the last backup is also retained, in UTC; months without a backup
+                      do not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
                     type: integer
                   weekly:
                     description: |-
-                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                      do not count.
+                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                      weeks without a backup do not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -1423,8 +1444,8 @@ spec:
         properties:
           spec:
             description: |-
-              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one backup makes up for all
-              missed times. Deleting the schedule does not delete its backups.
+              Scheduled backups of a cluster, and their retention. Only one backup runs at a time, and one
+              backup makes up for all missed times. Deleting the schedule does not delete its backups.
             properties:
               clusterName:
                 description: The cluster, in the same namespace.
@@ -1433,22 +1454,23 @@ spec:
                 type: string
               continuous:
                 description: |-
-                  Archives all changes continuously, so that the cluster can be restored to any point in time since a backup. If
-                  archiving cannot continue, another backup is created.
+                  Archives all changes continuously, so that the cluster can be restored to any point in time
+                  since a backup. If archiving cannot continue, another backup is created.
                 properties:
                   intervalSeconds:
                     default: 10
                     description: |-
-                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of this period may be
-                      lost with it.
+                      Maximum time in seconds until a change is archived. If the cluster is lost, the changes of
+                      this period may be lost with it.
                     format: int32
                     maximum: 60
                     minimum: 1
                     type: integer
                 type: object
               copies:
-                description: Copies each successful backup to a second location. Existing
-                  copies remain when this is removed.
+                description: |-
+                  Copies each successful backup to a second location. Existing copies remain when this is
+                  removed.
                 properties:
                   destination:
                     description: Location where copies are written.
@@ -1563,8 +1585,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -1607,8 +1630,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -1637,8 +1660,9 @@ spec:
                         minimum: 1
                         type: integer
                       daily:
-                        description: Number of days for which the last backup is also
-                          retained, in UTC; days without a backup do not count.
+                        description: |-
+                          Number of days for which the last backup is also retained, in UTC; days without a backup do
+                          not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
@@ -1651,23 +1675,25 @@ spec:
                         minimum: 1
                         type: integer
                       hourly:
-                        description: Number of hours for which the last backup is
-                          also retained, in UTC; hours without a backup do not count.
+                        description: |-
+                          Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                          do not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
                         type: integer
                       monthly:
-                        description: Number of months for which the last backup is
-                          also retained, in UTC; months without a backup do not count.
+                        description: |-
+                          Number of months for which the last backup is also retained, in UTC; months without a backup
+                          do not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
                         type: integer
                       weekly:
                         description: |-
-                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                          do not count.
+                          Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                          weeks without a backup do not count.
                         format: int32
                         maximum: 1000
                         minimum: 1
@@ -1789,8 +1815,9 @@ spec:
                         type: string
                       credentialsSecretName:
                         description: |-
-                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                          `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                          Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                          them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                          `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -1832,8 +1859,8 @@ spec:
                       virtualHostedStyle:
                         default: false
                         description: |-
-                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                          bucket in either case.
+                          Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                          not contain the bucket in either case.
                         type: boolean
                     required:
                     - bucket
@@ -1862,8 +1889,9 @@ spec:
                     minimum: 1
                     type: integer
                   daily:
-                    description: Number of days for which the last backup is also
-                      retained, in UTC; days without a backup do not count.
+                    description: |-
+                      Number of days for which the last backup is also retained, in UTC; days without a backup do
+                      not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -1876,23 +1904,25 @@ spec:
                     minimum: 1
                     type: integer
                   hourly:
-                    description: Number of hours for which the last backup is also
-                      retained, in UTC; hours without a backup do not count.
+                    description: |-
+                      Number of hours for which the last backup is also retained, in UTC; hours without a backup
+                      do not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
                     type: integer
                   monthly:
-                    description: Number of months for which the last backup is also
-                      retained, in UTC; months without a backup do not count.
+                    description: |-
+                      Number of months for which the last backup is also retained, in UTC; months without a backup
+                      do not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
                     type: integer
                   weekly:
                     description: |-
-                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC; weeks without a backup
-                      do not count.
+                      Number of weeks, starting on Monday, for which the last backup is also retained, in UTC;
+                      weeks without a backup do not count.
                     format: int32
                     maximum: 1000
                     minimum: 1
@@ -2069,18 +2099,19 @@ spec:
                 properties:
                   enabled:
                     default: false
-                    description: Whether clients must authenticate. MetaStoreUser
-                      and MetaStoreRole define all users and roles except root.
+                    description: |-
+                      Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and
+                      roles except root.
                     type: boolean
                   jwt:
                     description: |-
-                      JSON web tokens for clients that authenticate with a password: members sign them and do not store them. Simple
-                      tokens if absent.
+                      JSON web tokens for clients that authenticate with a password: members sign them and do not
+                      store them. Simple tokens if absent.
                     properties:
                       secretName:
                         description: |-
-                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For these the operator
-                          creates one if absent.
+                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For
+                          these the operator creates one if absent.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2120,8 +2151,9 @@ spec:
                     type: string
                 type: object
               autoCompaction:
-                description: How much history the members retain automatically. If
-                  absent, they remove none, as kube-apiserver requires.
+                description: |-
+                  How much history the members retain automatically. If absent, they remove none, as
+                  kube-apiserver requires.
                 properties:
                   mode:
                     description: Unit of `retention`.
@@ -2146,14 +2178,15 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
-                  `status.clusterId` exists.
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is
+                  complete, and removed as soon as `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
-                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's volume receives its data
-                      and all changes until the annotation `metastore.io/finish-migration: "true"` declares that its clients are stopped.
-                      Then the new cluster starts.
+                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's
+                      volume receives its data and all changes until the annotation
+                      `metastore.io/finish-migration: "true"` declares that its clients are stopped. Then the new
+                      cluster starts.
                     properties:
                       endpoints:
                         description: Client URLs of its members, such as `https://etcd-0.etcd:2379`.
@@ -2166,14 +2199,15 @@ spec:
                         type: array
                       tlsSecretName:
                         description: |-
-                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if clients need a
-                          certificate.
+                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if
+                          clients need a certificate.
                         maxLength: 253
                         minLength: 1
                         type: string
                       userSecretName:
-                        description: Secret with `username` and `password` of a user
-                          with the role root, if authentication is enabled.
+                        description: |-
+                          Secret with `username` and `password` of a user with the role root, if authentication is
+                          enabled.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -2181,8 +2215,9 @@ spec:
                     - endpoints
                     type: object
                   restore:
-                    description: The backup to restore. The first member restores
-                      it, and the others receive the data from that member.
+                    description: |-
+                      The backup to restore. The first member restores it, and the others receive the data from
+                      that member.
                     properties:
                       azure:
                         description: A file in a container of Azure Blob Storage.
@@ -2288,8 +2323,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this
@@ -2313,8 +2348,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0
                         type: integer
@@ -2335,8 +2371,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -2379,8 +2416,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -2393,8 +2430,8 @@ spec:
                             && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including
@@ -2485,8 +2522,9 @@ spec:
                     minimum: 1
                     type: integer
                   trafficDistribution:
-                    description: Which members Kubernetes prefers for a client. `PreferClose`
-                      needs Kubernetes 1.31, the others need 1.34.
+                    description: |-
+                      Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others
+                      need 1.34.
                     enum:
                     - PreferClose
                     - PreferSameZone
@@ -2533,23 +2571,24 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
-                      at most once a day; never if absent.
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if
+                      it is at least 8 MiB, and at most once a day; never if absent.
                     format: int32
                     maximum: 95
                     minimum: 10
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
-                      skipped.
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was
+                      missed by more than an hour is skipped.
                     maxLength: 64
                     minLength: 1
                     type: string
                 type: object
               deletionProtection:
-                description: While true, Kubernetes refuses to delete the cluster
-                  and its namespace. The condition `DeletionProtected` confirms it.
+                description: |-
+                  While true, Kubernetes refuses to delete the cluster and its namespace. The condition
+                  `DeletionProtected` confirms it.
                 type: boolean
               engine:
                 default: RocksDB
@@ -2690,8 +2729,8 @@ spec:
                 type: object
               haltedMember:
                 description: |-
-                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
-                  others have a quorum without it, and restarted if they lose it.
+                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It
+                  is stopped once the others have a quorum without it, and restarted if they lose it.
                 format: int32
                 maximum: 8
                 minimum: 0
@@ -2702,8 +2741,9 @@ spec:
                   members return with their data.
                 type: boolean
               image:
-                description: Image of the members. Add a tag only if it differs from
-                  the version. The operator's default image if empty.
+                description: |-
+                  Image of the members. Add a tag only if it differs from the version. The operator's default
+                  image if empty.
                 maxLength: 512
                 minLength: 1
                 type: string
@@ -2737,8 +2777,9 @@ spec:
                 description: Which other pods can connect.
                 properties:
                   clients:
-                    description: Clients that can then reach the client port, in the
-                      format of `from` in a NetworkPolicy; all if empty.
+                    description: |-
+                      Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all
+                      if empty.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic
                         to/from. Only certain combinations of fields are allowed
@@ -2875,8 +2916,9 @@ spec:
                 type: object
               paused:
                 default: false
-                description: While true, the operator makes no changes except to renew
-                  expiring certificates. It still updates the status.
+                description: |-
+                  While true, the operator makes no changes except to renew expiring certificates. It still
+                  updates the status.
                 type: boolean
               pod:
                 default:
@@ -2896,8 +2938,9 @@ spec:
                     - message: annotations under metastore.io/ are the operator's
                       rule: self.all(name, !name.startsWith('metastore.io/'))
                   env:
-                    description: Environment variables of the members. Flags are set
-                      in `extraArgs`, not by variables such as `ETCD_LOG_LEVEL`.
+                    description: |-
+                      Environment variables of the members. Flags are set in `extraArgs`, not by variables such as
+                      `ETCD_LOG_LEVEL`.
                     items:
                       description: EnvVar represents an environment variable present
                         in a Container.
@@ -3085,8 +3128,9 @@ spec:
                         'app.kubernetes.io/name', 'app.kubernetes.io/version']))
                   template:
                     description: |-
-                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
-                      command, its data volume and the pod's address cannot be changed.
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's
+                      container is `metastore`. Its command, its data volume and the pod's address cannot be
+                      changed.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
@@ -3099,14 +3143,16 @@ spec:
                     type: integer
                 type: object
               quotaBackendBytes:
-                description: Size of the data in bytes above which a member rejects
-                  writes until enough space is free; 2 GiB if absent.
+                description: |-
+                  Size of the data in bytes above which a member rejects writes until enough space is free; 2
+                  GiB if absent.
                 format: int64
                 minimum: 16777216
                 type: integer
               quotas:
-                description: Limits for parts of the data, and the recovery of a full
-                  store. A change restarts the members.
+                description: |-
+                  Limits for parts of the data, and the recovery of a full store. A change restarts the
+                  members.
                 properties:
                   groupDepth:
                     description: Number of path segments by which keys outside of
@@ -3124,15 +3170,16 @@ spec:
                     type: string
                   groupPercent:
                     description: |-
-                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in percent; 0 for no limit, 50 if
-                      absent.
+                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in
+                      percent; 0 for no limit, 50 if absent.
                     format: int32
                     maximum: 100
                     minimum: 0
                     type: integer
                   prefixes:
-                    description: Limits for the keys with a prefix. A prefix at its
-                      limit cannot grow; all other writes continue.
+                    description: |-
+                      Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes
+                      continue.
                     items:
                       description: Limits for the keys with a prefix.
                       properties:
@@ -3175,8 +3222,9 @@ spec:
                     - prefix
                     x-kubernetes-list-type: map
                   recovery:
-                    description: Which stores compact their oldest history at the
-                      quota instead of raising NOSPACE; `Kubernetes` if absent.
+                    description: |-
+                      Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes`
+                      if absent.
                     enum:
                     - Kubernetes
                     - Always
@@ -3185,8 +3233,9 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: 'Number of voting members. Use an odd number: four members
-                  tolerate no more failures than three.'
+                description: |-
+                  Number of voting members. Use an odd number: four members tolerate no more failures than
+                  three.
                 format: int32
                 maximum: 9
                 minimum: 1
@@ -3323,16 +3372,17 @@ spec:
                   progressDeadlineSeconds:
                     default: 600
                     description: |-
-                      Time in seconds within which an updated member must become ready; otherwise the change is reverted. Members that
-                      took long to start before have more time.
+                      Time in seconds within which an updated member must become ready; otherwise the change is
+                      reverted. Members that took long to start before have more time.
                     format: int64
                     minimum: 10
                     type: integer
                   supervised:
                     default: false
                     description: |-
-                      Whether the last member, which is the leader, is updated only after you approve the rollout with the annotation
-                      `metastore.io/approve-rollout`. The condition Progressing contains the required value.
+                      Whether the last member, which is the leader, is updated only after you approve the rollout
+                      with the annotation `metastore.io/approve-rollout`. The condition Progressing contains the
+                      required value.
                     type: boolean
                 type: object
               scheduling:
@@ -3345,13 +3395,14 @@ spec:
                   forbidInterruption:
                     default: false
                     description: |-
-                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is interrupted by each
-                      eviction; with the default, nodes can still be drained and changes rolled out.
+                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is
+                      interrupted by each eviction; with the default, nodes can still be drained and changes
+                      rolled out.
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
-                      Kubernetes 1.35, whose pods have their zone as a label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's
+                      chart, or Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -3630,8 +3681,9 @@ spec:
                     type: array
                   zones:
                     default: Preferred
-                    description: Whether members can share a zone. `Required` distributes
-                      them evenly over at least two zones.
+                    description: |-
+                      Whether members can share a zone. `Required` distributes them evenly over at least two
+                      zones.
                     enum:
                     - Preferred
                     - Required
@@ -3645,23 +3697,24 @@ spec:
                 properties:
                   className:
                     description: |-
-                      Storage class of the volumes; the default class if absent. If it changes, the members move to volumes of the new
-                      class one by one, and receive their data from the others.
+                      Storage class of the volumes; the default class if absent. If it changes, the members move
+                      to volumes of the new class one by one, and receive their data from the others.
                     maxLength: 253
                     minLength: 1
                     type: string
                   replaceAfterSeconds:
                     description: |-
-                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
-                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt
+                      on another node. Choose more than a reboot takes. If absent, that happens only when the node
+                      is deleted. Both need `watchNodes` in the operator's chart.
                     format: int32
                     minimum: 10
                     type: integer
                   retention:
                     default: Retain
                     description: |-
-                      What happens to the volumes when the cluster is deleted. A later cluster of the same name reuses retained
-                      volumes.
+                      What happens to the volumes when the cluster is deleted. A later cluster of the same name
+                      reuses retained volumes.
                     enum:
                     - Retain
                     - Delete
@@ -3669,8 +3722,8 @@ spec:
                   size:
                     default: 8Gi
                     description: |-
-                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
-                      new volumes one by one.
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a
+                      smaller size the members move to new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
@@ -3687,8 +3740,9 @@ spec:
                 properties:
                   certManager:
                     description: |-
-                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are absent. If the source of the
-                      certificates changes, members and clients move to the new one in phases, and you approve the last ones.
+                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are
+                      absent. If the source of the certificates changes, members and clients move to the new one
+                      in phases, and you approve the last ones.
                     properties:
                       clientIssuer:
                         description: Issuer of the certificates for the client port.
@@ -3757,27 +3811,27 @@ spec:
                     description: The client port.
                     properties:
                       passwordPort:
-                        description: Whether port 2377 accepts TLS clients without
-                          a certificate, which authenticate with a password. It needs
-                          `auth.enabled`.
+                        description: |-
+                          Whether port 2377 accepts TLS clients without a certificate, which authenticate with a
+                          password. It needs `auth.enabled`.
                         type: boolean
                       plaintext:
                         default: false
                         description: |-
-                          Whether clients without TLS are also accepted, until all have certificates: on port 2379 together with the
-                          others, and on port 2378.
+                          Whether clients without TLS are also accepted, until all have certificates: on port 2379
+                          together with the others, and on port 2378.
                         type: boolean
                     type: object
                   enabled:
                     default: true
                     description: |-
-                      Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
-                      together with `client.plaintext`, but not disabled again.
+                      Whether members use TLS for clients and for each other, and require certificates. It can be
+                      enabled later, together with `client.plaintext`, but not disabled again.
                     type: boolean
                   extraSans:
                     description: |-
-                      Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
-                      `*.example.com`.
+                      Additional names and IP addresses at which clients reach the members, such as
+                      `orders.example.com` or `*.example.com`.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -3848,20 +3902,22 @@ spec:
             default:
               observedGeneration: -1
             description: |-
-              The state of the cluster when the operator last reconciled it. Values that change continuously may be 30 seconds
-              old.
+              The state of the cluster when the operator last reconciled it. Values that change continuously
+              may be 30 seconds old.
             properties:
               certificateIssuer:
-                description: Source of the members' certificates, and the change to
-                  another one; absent until the members use TLS.
+                description: |-
+                  Source of the members' certificates, and the change to another one; absent until the members
+                  use TLS.
                 properties:
                   cancelled:
                     description: Number of the last source to which a change was cancelled.
                     format: int32
                     type: integer
                   other:
-                    description: 'The other source during a change: the next one,
-                      or the former one as soon as the members present the new certificates.'
+                    description: |-
+                      The other source during a change: the next one, or the former one as soon as the members
+                      present the new certificates.
                     properties:
                       certManager:
                         description: Issuers of cert-manager.
@@ -3930,9 +3986,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it
-                          is 0, the names of the Secrets with these certificates end
-                          with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -4041,9 +4097,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it
-                          is 0, the names of the Secrets with these certificates end
-                          with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -4096,8 +4152,9 @@ spec:
                   type: object
                 type: array
               clusterId:
-                description: Cluster ID, 16 hexadecimal digits; absent until the cluster
-                  is bootstrapped, and never removed afterwards.
+                description: |-
+                  Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never
+                  removed afterwards.
                 type: string
               compaction:
                 description: 'The operator''s last compaction: its revision and time.'
@@ -4170,8 +4227,9 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
-                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the
+                  MetaStoreTask that last replaced it with a backup; absent if there was none. It is recorded
+                  before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -4185,8 +4243,8 @@ spec:
                 type: string
               letGo:
                 description: |-
-                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which happens even if the
-                  cluster is paused.
+                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which
+                  happens even if the cluster is paused.
                 type: string
               members:
                 description: Members, by ordinal.
@@ -4242,12 +4300,14 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               migration:
-                description: Progress of the migration from another cluster (`bootstrap.migrate`);
-                  absent at all other times.
+                description: |-
+                  Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other
+                  times.
                 properties:
                   lastWriteTime:
-                    description: Time when a newer revision was last found. It advances
-                      as long as the source receives writes.
+                    description: |-
+                      Time when a newer revision was last found. It advances as long as the source receives
+                      writes.
                     format: date-time
                     type: string
                   revision:
@@ -4261,8 +4321,9 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: The operation in progress, from its first step to its
-                  last; absent if nothing is left to do or a user must act.
+                description: |-
+                  The operation in progress, from its first step to its last; absent if nothing is left to do
+                  or a user must act.
                 properties:
                   kind:
                     description: The purpose, such as `ScalingOut`.
@@ -4298,14 +4359,14 @@ spec:
                 type: integer
               revision:
                 description: |-
-                  The highest revision that any member has reported, including data that a backup has replaced since: clients may
-                  have seen it.
+                  The highest revision that any member has reported, including data that a backup has replaced
+                  since: clients may have seen it.
                 format: int64
                 type: integer
               revisions:
                 description: |-
-                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own compactions remove no newer
-                  history.
+                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own
+                  compactions remove no newer history.
                 items:
                   description: A revision and its time.
                   properties:
@@ -4345,16 +4406,18 @@ spec:
                     - template
                     type: object
                   held:
-                    description: Hash of the template that members keep for now, because
-                      only a new operator version requests another one.
+                    description: |-
+                      Hash of the template that members keep for now, because only a new operator version requests
+                      another one.
                     type: string
                   operator:
                     description: Version of the operator that last reconciled the
                       cluster, and its default image for members.
                     type: string
                   restart:
-                    description: The last restart that was requested with `kubectl
-                      rollout restart` or `kubectl metastore restart`.
+                    description: |-
+                      The last restart that was requested with `kubectl rollout restart` or
+                      `kubectl metastore restart`.
                     properties:
                       pods:
                         description: UIDs of the pods that still have to restart.
@@ -4362,19 +4425,20 @@ spec:
                           type: string
                         type: array
                       request:
-                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt`
-                          in the pod template of the StatefulSet.
+                        description: |-
+                          Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the
+                          StatefulSet.
                         type: string
                     type: object
                   template:
                     description: |-
-                      Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the
-                      template.
+                      Hash of the last pod template that all members ran. The ControllerRevision
+                      `<cluster>-<hash>` contains the template.
                     type: string
                   usedApprovals:
                     description: |-
-                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at most 32. They approve no other
-                      one.
+                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at
+                      most 32. They approve no other one.
                     items:
                       type: string
                     type: array
@@ -4442,18 +4506,19 @@ spec:
                 - ordinal
                 x-kubernetes-list-type: map
               survivor:
-                description: Ordinal of the member from which the cluster is being
-                  recovered. It is recorded before any pod is stopped.
+                description: |-
+                  Ordinal of the member from which the cluster is being recovered. It is recorded before any
+                  pod is stopped.
                 format: int32
                 type: integer
               taskHistory:
                 description: |-
-                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and spec is not run
-                  again.
+                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and
+                  spec is not run again.
                 items:
                   description: |-
-                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so that the same task is
-                    not run twice.
+                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so
+                    that the same task is not run twice.
                   properties:
                     finishedAt:
                       description: Time when it finished; absent while it runs, and
@@ -4489,8 +4554,9 @@ spec:
                   type: object
                 type: array
               tlsPending:
-                description: Whether the spec requests TLS and no member uses it yet.
-                  Until then `tls` can be corrected, or disabled again.
+                description: |-
+                  Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected,
+                  or disabled again.
                 type: boolean
               updatedMembers:
                 default: 0
@@ -4501,8 +4567,9 @@ spec:
                 description: Lowest version that a member runs.
                 type: string
               volumes:
-                description: The volume of each member. It is recorded before an empty
-                  volume is used, so that no volume is used twice.
+                description: |-
+                  The volume of each member. It is recorded before an empty volume is used, so that no volume
+                  is used twice.
                 items:
                   description: The volume of a member.
                   properties:
@@ -4620,18 +4687,19 @@ spec:
                 properties:
                   enabled:
                     default: false
-                    description: Whether clients must authenticate. MetaStoreUser
-                      and MetaStoreRole define all users and roles except root.
+                    description: |-
+                      Whether clients must authenticate. MetaStoreUser and MetaStoreRole define all users and
+                      roles except root.
                     type: boolean
                   jwt:
                     description: |-
-                      JSON web tokens for clients that authenticate with a password: members sign them and do not store them. Simple
-                      tokens if absent.
+                      JSON web tokens for clients that authenticate with a password: members sign them and do not
+                      store them. Simple tokens if absent.
                     properties:
                       secretName:
                         description: |-
-                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For these the operator
-                          creates one if absent.
+                          Secret with the key under `tls.key`: PEM, or any secret text for HS256, HS384 and HS512. For
+                          these the operator creates one if absent.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -4671,8 +4739,9 @@ spec:
                     type: string
                 type: object
               autoCompaction:
-                description: How much history the members retain automatically. If
-                  absent, they remove none, as kube-apiserver requires.
+                description: |-
+                  How much history the members retain automatically. If absent, they remove none, as
+                  kube-apiserver requires.
                 properties:
                   mode:
                     description: Unit of `retention`.
@@ -4697,14 +4766,15 @@ spec:
                 type: object
               bootstrap:
                 description: |-
-                  Initial data of a new cluster; none if absent. It can be corrected until the data is complete, and removed as soon as
-                  `status.clusterId` exists.
+                  Initial data of a new cluster; none if absent. It can be corrected until the data is
+                  complete, and removed as soon as `status.clusterId` exists.
                 properties:
                   migrate:
                     description: |-
-                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's volume receives its data
-                      and all changes until the annotation `metastore.io/finish-migration: "true"` declares that its clients are stopped.
-                      Then the new cluster starts.
+                      An etcd or MetaStore cluster to migrate from, which remains in use. The first member's
+                      volume receives its data and all changes until the annotation
+                      `metastore.io/finish-migration: "true"` declares that its clients are stopped. Then the new
+                      cluster starts.
                     properties:
                       endpoints:
                         description: Client URLs of its members, such as `https://etcd-0.etcd:2379`.
@@ -4717,14 +4787,15 @@ spec:
                         type: array
                       tlsSecretName:
                         description: |-
-                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if clients need a
-                          certificate.
+                          Secret with the trusted CA certificates in `ca.crt`, and with `tls.crt` and `tls.key` if
+                          clients need a certificate.
                         maxLength: 253
                         minLength: 1
                         type: string
                       userSecretName:
-                        description: Secret with `username` and `password` of a user
-                          with the role root, if authentication is enabled.
+                        description: |-
+                          Secret with `username` and `password` of a user with the role root, if authentication is
+                          enabled.
                         maxLength: 253
                         minLength: 1
                         type: string
@@ -4732,8 +4803,9 @@ spec:
                     - endpoints
                     type: object
                   restore:
-                    description: The backup to restore. The first member restores
-                      it, and the others receive the data from that member.
+                    description: |-
+                      The backup to restore. The first member restores it, and the others receive the data from
+                      that member.
                     properties:
                       azure:
                         description: A file in a container of Azure Blob Storage.
@@ -4839,8 +4911,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this
@@ -4864,8 +4936,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0
                         type: integer
@@ -4886,8 +4959,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -4930,8 +5004,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -4944,8 +5018,8 @@ spec:
                             && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including
@@ -5036,8 +5110,9 @@ spec:
                     minimum: 1
                     type: integer
                   trafficDistribution:
-                    description: Which members Kubernetes prefers for a client. `PreferClose`
-                      needs Kubernetes 1.31, the others need 1.34.
+                    description: |-
+                      Which members Kubernetes prefers for a client. `PreferClose` needs Kubernetes 1.31, the others
+                      need 1.34.
                     enum:
                     - PreferClose
                     - PreferSameZone
@@ -5084,23 +5159,24 @@ spec:
                 properties:
                   reclaimablePercent:
                     description: |-
-                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if it is at least 8 MiB, and
-                      at most once a day; never if absent.
+                      Reclaimable share of a member's data files, in percent, that triggers a defragmentation, if
+                      it is at least 8 MiB, and at most once a day; never if absent.
                     format: int32
                     maximum: 95
                     minimum: 10
                     type: integer
                   schedule:
                     description: |-
-                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was missed by more than an hour is
-                      skipped.
+                      Cron schedule in UTC, such as `0 3 * * *` or `@daily`; none if absent. A time that was
+                      missed by more than an hour is skipped.
                     maxLength: 64
                     minLength: 1
                     type: string
                 type: object
               deletionProtection:
-                description: While true, Kubernetes refuses to delete the cluster
-                  and its namespace. The condition `DeletionProtected` confirms it.
+                description: |-
+                  While true, Kubernetes refuses to delete the cluster and its namespace. The condition
+                  `DeletionProtected` confirms it.
                 type: boolean
               engine:
                 default: RocksDB
@@ -5241,8 +5317,8 @@ spec:
                 type: object
               haltedMember:
                 description: |-
-                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It is stopped once the
-                  others have a quorum without it, and restarted if they lose it.
+                  Ordinal of a member that must not run, so that you can inspect its volume from its pod. It
+                  is stopped once the others have a quorum without it, and restarted if they lose it.
                 format: int32
                 maximum: 8
                 minimum: 0
@@ -5253,8 +5329,9 @@ spec:
                   members return with their data.
                 type: boolean
               image:
-                description: Image of the members. Add a tag only if it differs from
-                  the version. The operator's default image if empty.
+                description: |-
+                  Image of the members. Add a tag only if it differs from the version. The operator's default
+                  image if empty.
                 maxLength: 512
                 minLength: 1
                 type: string
@@ -5288,8 +5365,9 @@ spec:
                 description: Which other pods can connect.
                 properties:
                   clients:
-                    description: Clients that can then reach the client port, in the
-                      format of `from` in a NetworkPolicy; all if empty.
+                    description: |-
+                      Clients that can then reach the client port, in the format of `from` in a NetworkPolicy; all
+                      if empty.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic
                         to/from. Only certain combinations of fields are allowed
@@ -5426,8 +5504,9 @@ spec:
                 type: object
               paused:
                 default: false
-                description: While true, the operator makes no changes except to renew
-                  expiring certificates. It still updates the status.
+                description: |-
+                  While true, the operator makes no changes except to renew expiring certificates. It still
+                  updates the status.
                 type: boolean
               pod:
                 default:
@@ -5447,8 +5526,9 @@ spec:
                     - message: annotations under metastore.io/ are the operator's
                       rule: self.all(name, !name.startsWith('metastore.io/'))
                   env:
-                    description: Environment variables of the members. Flags are set
-                      in `extraArgs`, not by variables such as `ETCD_LOG_LEVEL`.
+                    description: |-
+                      Environment variables of the members. Flags are set in `extraArgs`, not by variables such as
+                      `ETCD_LOG_LEVEL`.
                     items:
                       description: EnvVar represents an environment variable present
                         in a Container.
@@ -5636,8 +5716,9 @@ spec:
                         'app.kubernetes.io/name', 'app.kubernetes.io/version']))
                   template:
                     description: |-
-                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's container is `metastore`. Its
-                      command, its data volume and the pod's address cannot be changed.
+                      Strategic merge patch of the members' pod template, with `metadata` and `spec`. The member's
+                      container is `metastore`. Its command, its data volume and the pod's address cannot be
+                      changed.
                     type: object
                     x-kubernetes-preserve-unknown-fields: true
                   terminationGracePeriodSeconds:
@@ -5650,14 +5731,16 @@ spec:
                     type: integer
                 type: object
               quotaBackendBytes:
-                description: Size of the data in bytes above which a member rejects
-                  writes until enough space is free; 2 GiB if absent.
+                description: |-
+                  Size of the data in bytes above which a member rejects writes until enough space is free; 2
+                  GiB if absent.
                 format: int64
                 minimum: 16777216
                 type: integer
               quotas:
-                description: Limits for parts of the data, and the recovery of a full
-                  store. A change restarts the members.
+                description: |-
+                  Limits for parts of the data, and the recovery of a full store. A change restarts the
+                  members.
                 properties:
                   groupDepth:
                     description: Number of path segments by which keys outside of
@@ -5675,15 +5758,16 @@ spec:
                     type: string
                   groupPercent:
                     description: |-
-                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in percent; 0 for no limit, 50 if
-                      absent.
+                      Share of `quotaBackendBytes` for any one group of keys, such as a Kubernetes resource, in
+                      percent; 0 for no limit, 50 if absent.
                     format: int32
                     maximum: 100
                     minimum: 0
                     type: integer
                   prefixes:
-                    description: Limits for the keys with a prefix. A prefix at its
-                      limit cannot grow; all other writes continue.
+                    description: |-
+                      Limits for the keys with a prefix. A prefix at its limit cannot grow; all other writes
+                      continue.
                     items:
                       description: Limits for the keys with a prefix.
                       properties:
@@ -5726,8 +5810,9 @@ spec:
                     - prefix
                     x-kubernetes-list-type: map
                   recovery:
-                    description: Which stores compact their oldest history at the
-                      quota instead of raising NOSPACE; `Kubernetes` if absent.
+                    description: |-
+                      Which stores compact their oldest history at the quota instead of raising NOSPACE; `Kubernetes`
+                      if absent.
                     enum:
                     - Kubernetes
                     - Always
@@ -5736,8 +5821,9 @@ spec:
                 type: object
               replicas:
                 default: 3
-                description: 'Number of voting members. Use an odd number: four members
-                  tolerate no more failures than three.'
+                description: |-
+                  Number of voting members. Use an odd number: four members tolerate no more failures than
+                  three.
                 format: int32
                 maximum: 9
                 minimum: 1
@@ -5874,16 +5960,17 @@ spec:
                   progressDeadlineSeconds:
                     default: 600
                     description: |-
-                      Time in seconds within which an updated member must become ready; otherwise the change is reverted. Members that
-                      took long to start before have more time.
+                      Time in seconds within which an updated member must become ready; otherwise the change is
+                      reverted. Members that took long to start before have more time.
                     format: int64
                     minimum: 10
                     type: integer
                   supervised:
                     default: false
                     description: |-
-                      Whether the last member, which is the leader, is updated only after you approve the rollout with the annotation
-                      `metastore.io/approve-rollout`. The condition Progressing contains the required value.
+                      Whether the last member, which is the leader, is updated only after you approve the rollout
+                      with the annotation `metastore.io/approve-rollout`. The condition Progressing contains the
+                      required value.
                     type: boolean
                 type: object
               scheduling:
@@ -5896,13 +5983,14 @@ spec:
                   forbidInterruption:
                     default: false
                     description: |-
-                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is interrupted by each
-                      eviction; with the default, nodes can still be drained and changes rolled out.
+                      Whether pods of clusters with one or two members must not be evicted. Such a cluster is
+                      interrupted by each eviction; with the default, nodes can still be drained and changes
+                      rolled out.
                     type: boolean
                   leaderZones:
                     description: |-
-                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's chart, or
-                      Kubernetes 1.35, whose pods have their zone as a label.
+                      Preferred zones of the leader, the best first. This requires `watchNodes` in the operator's
+                      chart, or Kubernetes 1.35, whose pods have their zone as a label.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -6181,8 +6269,9 @@ spec:
                     type: array
                   zones:
                     default: Preferred
-                    description: Whether members can share a zone. `Required` distributes
-                      them evenly over at least two zones.
+                    description: |-
+                      Whether members can share a zone. `Required` distributes them evenly over at least two
+                      zones.
                     enum:
                     - Preferred
                     - Required
@@ -6196,23 +6285,24 @@ spec:
                 properties:
                   className:
                     description: |-
-                      Storage class of the volumes; the default class if absent. If it changes, the members move to volumes of the new
-                      class one by one, and receive their data from the others.
+                      Storage class of the volumes; the default class if absent. If it changes, the members move
+                      to volumes of the new class one by one, and receive their data from the others.
                     maxLength: 253
                     minLength: 1
                     type: string
                   replaceAfterSeconds:
                     description: |-
-                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt on another node. Choose more than
-                      a reboot takes. If absent, that happens only when the node is deleted. Both need `watchNodes` in the operator's chart.
+                      Seconds after which a member that cannot run on its node gives up its volume, and is rebuilt
+                      on another node. Choose more than a reboot takes. If absent, that happens only when the node
+                      is deleted. Both need `watchNodes` in the operator's chart.
                     format: int32
                     minimum: 10
                     type: integer
                   retention:
                     default: Retain
                     description: |-
-                      What happens to the volumes when the cluster is deleted. A later cluster of the same name reuses retained
-                      volumes.
+                      What happens to the volumes when the cluster is deleted. A later cluster of the same name
+                      reuses retained volumes.
                     enum:
                     - Retain
                     - Delete
@@ -6220,8 +6310,8 @@ spec:
                   size:
                     default: 8Gi
                     description: |-
-                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a smaller size the members move to
-                      new volumes one by one.
+                      Size of a volume, such as `8Gi`. Volumes grow if their storage class supports it. For a
+                      smaller size the members move to new volumes one by one.
                     maxLength: 24
                     minLength: 1
                     type: string
@@ -6238,8 +6328,9 @@ spec:
                 properties:
                   certManager:
                     description: |-
-                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are absent. If the source of the
-                      certificates changes, members and clients move to the new one in phases, and you approve the last ones.
+                      Issuers of cert-manager. The operator issues the certificates if this and `secrets` are
+                      absent. If the source of the certificates changes, members and clients move to the new one
+                      in phases, and you approve the last ones.
                     properties:
                       clientIssuer:
                         description: Issuer of the certificates for the client port.
@@ -6308,27 +6399,27 @@ spec:
                     description: The client port.
                     properties:
                       passwordPort:
-                        description: Whether port 2377 accepts TLS clients without
-                          a certificate, which authenticate with a password. It needs
-                          `auth.enabled`.
+                        description: |-
+                          Whether port 2377 accepts TLS clients without a certificate, which authenticate with a
+                          password. It needs `auth.enabled`.
                         type: boolean
                       plaintext:
                         default: false
                         description: |-
-                          Whether clients without TLS are also accepted, until all have certificates: on port 2379 together with the
-                          others, and on port 2378.
+                          Whether clients without TLS are also accepted, until all have certificates: on port 2379
+                          together with the others, and on port 2378.
                         type: boolean
                     type: object
                   enabled:
                     default: true
                     description: |-
-                      Whether members use TLS for clients and for each other, and require certificates. It can be enabled later,
-                      together with `client.plaintext`, but not disabled again.
+                      Whether members use TLS for clients and for each other, and require certificates. It can be
+                      enabled later, together with `client.plaintext`, but not disabled again.
                     type: boolean
                   extraSans:
                     description: |-
-                      Additional names and IP addresses at which clients reach the members, such as `orders.example.com` or
-                      `*.example.com`.
+                      Additional names and IP addresses at which clients reach the members, such as
+                      `orders.example.com` or `*.example.com`.
                     items:
                       maxLength: 253
                       minLength: 1
@@ -6399,20 +6490,22 @@ spec:
             default:
               observedGeneration: -1
             description: |-
-              The state of the cluster when the operator last reconciled it. Values that change continuously may be 30 seconds
-              old.
+              The state of the cluster when the operator last reconciled it. Values that change continuously
+              may be 30 seconds old.
             properties:
               certificateIssuer:
-                description: Source of the members' certificates, and the change to
-                  another one; absent until the members use TLS.
+                description: |-
+                  Source of the members' certificates, and the change to another one; absent until the members
+                  use TLS.
                 properties:
                   cancelled:
                     description: Number of the last source to which a change was cancelled.
                     format: int32
                     type: integer
                   other:
-                    description: 'The other source during a change: the next one,
-                      or the former one as soon as the members present the new certificates.'
+                    description: |-
+                      The other source during a change: the next one, or the former one as soon as the members
+                      present the new certificates.
                     properties:
                       certManager:
                         description: Issuers of cert-manager.
@@ -6481,9 +6574,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it
-                          is 0, the names of the Secrets with these certificates end
-                          with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -6592,9 +6685,9 @@ spec:
                         type: object
                       number:
                         default: 0
-                        description: Number of sources before this one. Unless it
-                          is 0, the names of the Secrets with these certificates end
-                          with it.
+                        description: |-
+                          Number of sources before this one. Unless it is 0, the names of the Secrets with these
+                          certificates end with it.
                         format: int32
                         type: integer
                       secrets:
@@ -6647,8 +6740,9 @@ spec:
                   type: object
                 type: array
               clusterId:
-                description: Cluster ID, 16 hexadecimal digits; absent until the cluster
-                  is bootstrapped, and never removed afterwards.
+                description: |-
+                  Cluster ID, 16 hexadecimal digits; absent until the cluster is bootstrapped, and never
+                  removed afterwards.
                 type: string
               compaction:
                 description: 'The operator''s last compaction: its revision and time.'
@@ -6721,8 +6815,9 @@ spec:
                 type: string
               incarnation:
                 description: |-
-                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the MetaStoreTask that last
-                  replaced it with a backup; absent if there was none. It is recorded before any member uses the data.
+                  Identifies the data that the cluster uses: the start, as Unix time in seconds, of the
+                  MetaStoreTask that last replaced it with a backup; absent if there was none. It is recorded
+                  before any member uses the data.
                 format: int64
                 type: integer
               keptClaims:
@@ -6736,8 +6831,8 @@ spec:
                 type: string
               letGo:
                 description: |-
-                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which happens even if the
-                  cluster is paused.
+                  UID of the StatefulSet that was deleted without its pods in order to recreate it, which
+                  happens even if the cluster is paused.
                 type: string
               members:
                 description: Members, by ordinal.
@@ -6793,12 +6888,14 @@ spec:
                 - name
                 x-kubernetes-list-type: map
               migration:
-                description: Progress of the migration from another cluster (`bootstrap.migrate`);
-                  absent at all other times.
+                description: |-
+                  Progress of the migration from another cluster (`bootstrap.migrate`); absent at all other
+                  times.
                 properties:
                   lastWriteTime:
-                    description: Time when a newer revision was last found. It advances
-                      as long as the source receives writes.
+                    description: |-
+                      Time when a newer revision was last found. It advances as long as the source receives
+                      writes.
                     format: date-time
                     type: string
                   revision:
@@ -6812,8 +6909,9 @@ spec:
                 format: int64
                 type: integer
               operation:
-                description: The operation in progress, from its first step to its
-                  last; absent if nothing is left to do or a user must act.
+                description: |-
+                  The operation in progress, from its first step to its last; absent if nothing is left to do
+                  or a user must act.
                 properties:
                   kind:
                     description: The purpose, such as `ScalingOut`.
@@ -6849,14 +6947,14 @@ spec:
                 type: integer
               revision:
                 description: |-
-                  The highest revision that any member has reported, including data that a backup has replaced since: clients may
-                  have seen it.
+                  The highest revision that any member has reported, including data that a backup has replaced
+                  since: clients may have seen it.
                 format: int64
                 type: integer
               revisions:
                 description: |-
-                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own compactions remove no newer
-                  history.
+                  Revisions at earlier times, if `autoCompaction` is based on time: the operator's own
+                  compactions remove no newer history.
                 items:
                   description: A revision and its time.
                   properties:
@@ -6896,16 +6994,18 @@ spec:
                     - template
                     type: object
                   held:
-                    description: Hash of the template that members keep for now, because
-                      only a new operator version requests another one.
+                    description: |-
+                      Hash of the template that members keep for now, because only a new operator version requests
+                      another one.
                     type: string
                   operator:
                     description: Version of the operator that last reconciled the
                       cluster, and its default image for members.
                     type: string
                   restart:
-                    description: The last restart that was requested with `kubectl
-                      rollout restart` or `kubectl metastore restart`.
+                    description: |-
+                      The last restart that was requested with `kubectl rollout restart` or
+                      `kubectl metastore restart`.
                     properties:
                       pods:
                         description: UIDs of the pods that still have to restart.
@@ -6913,19 +7013,20 @@ spec:
                           type: string
                         type: array
                       request:
-                        description: Value of the annotation `kubectl.kubernetes.io/restartedAt`
-                          in the pod template of the StatefulSet.
+                        description: |-
+                          Value of the annotation `kubectl.kubernetes.io/restartedAt` in the pod template of the
+                          StatefulSet.
                         type: string
                     type: object
                   template:
                     description: |-
-                      Hash of the last pod template that all members ran. The ControllerRevision `<cluster>-<hash>` contains the
-                      template.
+                      Hash of the last pod template that all members ran. The ControllerRevision
+                      `<cluster>-<hash>` contains the template.
                     type: string
                   usedApprovals:
                     description: |-
-                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at most 32. They approve no other
-                      one.
+                      Values of the annotation `metastore.io/approve-rollout` that have approved a change, at
+                      most 32. They approve no other one.
                     items:
                       type: string
                     type: array
@@ -6993,18 +7094,19 @@ spec:
                 - ordinal
                 x-kubernetes-list-type: map
               survivor:
-                description: Ordinal of the member from which the cluster is being
-                  recovered. It is recorded before any pod is stopped.
+                description: |-
+                  Ordinal of the member from which the cluster is being recovered. It is recorded before any
+                  pod is stopped.
                 format: int32
                 type: integer
               taskHistory:
                 description: |-
-                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and spec is not run
-                  again.
+                  MetaStoreTasks that have run, at most 512. One that is created again with the same name and
+                  spec is not run again.
                 items:
                   description: |-
-                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so that the same task is
-                    not run twice.
+                    One run of a MetaStoreTask. It is recorded even after the task's object has been deleted, so
+                    that the same task is not run twice.
                   properties:
                     finishedAt:
                       description: Time when it finished; absent while it runs, and
@@ -7040,8 +7142,9 @@ spec:
                   type: object
                 type: array
               tlsPending:
-                description: Whether the spec requests TLS and no member uses it yet.
-                  Until then `tls` can be corrected, or disabled again.
+                description: |-
+                  Whether the spec requests TLS and no member uses it yet. Until then `tls` can be corrected,
+                  or disabled again.
                 type: boolean
               updatedMembers:
                 default: 0
@@ -7052,8 +7155,9 @@ spec:
                 description: Lowest version that a member runs.
                 type: string
               volumes:
-                description: The volume of each member. It is recorded before an empty
-                  volume is used, so that no volume is used twice.
+                description: |-
+                  The volume of each member. It is recorded before an empty volume is used, so that no volume
+                  is used twice.
                 items:
                   description: The volume of a member.
                   properties:
@@ -7506,14 +7610,15 @@ spec:
                     type: array
                 type: object
               detachCopy:
-                description: 'Makes a cluster on copied volumes independent of the
-                  original: it gets new IDs and keys, and the data of its first member.'
+                description: |-
+                  Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and
+                  the data of its first member.
                 properties:
                   revisionBump:
                     default: 1000000000
                     description: |-
-                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
-                      revision and the history.
+                      Number that is added to the revision, so that clients of the original with a cache read all
+                      data again. 0 keeps the revision and the history.
                     format: int64
                     minimum: 0
                     type: integer
@@ -7532,8 +7637,8 @@ spec:
                 type: object
               recoverQuorum:
                 description: |-
-                  Recovers the cluster from one survivor after most members are permanently lost. Writes that the survivor has not
-                  received are lost.
+                  Recovers the cluster from one survivor after most members are permanently lost. Writes that
+                  the survivor has not received are lost.
                 properties:
                   confirm:
                     description: UID of the cluster, so that no other cluster is recovered
@@ -7547,8 +7652,9 @@ spec:
                     type: boolean
                   revisionBump:
                     description: |-
-                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
-                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                      Number that is added to the revision, so that clients with a cache read all data again. 0
+                      keeps the revision and the history. The default is 1000000000 for a store of Kubernetes, and
+                      0 for others.
                     format: int64
                     maximum: 1000000000000
                     minimum: 0
@@ -7571,8 +7677,8 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
-                      node.
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without
+                      confirmation by the node.
                     type: boolean
                   ordinal:
                     description: Ordinal of the member.
@@ -7700,8 +7806,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this
@@ -7725,8 +7831,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0
                         type: integer
@@ -7747,8 +7854,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -7791,8 +7899,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -7805,8 +7913,8 @@ spec:
                             && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including
@@ -7912,16 +8020,17 @@ spec:
                 x-kubernetes-list-type: map
               fencedPod:
                 description: |-
-                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the task. Later pods are
-                  not deleted without confirmation by their nodes.
+                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the
+                  task. Later pods are not deleted without confirmation by their nodes.
                 type: string
               finishedAt:
                 description: Time when it finished.
                 format: date-time
                 type: string
               memberId:
-                description: ID of the member to replace, 16 hexadecimal digits. The
-                  new member has another ID and is not replaced again.
+                description: |-
+                  ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not
+                  replaced again.
                 type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -7932,8 +8041,8 @@ spec:
                 properties:
                   behind:
                     description: |-
-                      Number of log entries that another member has and the survivor lacks; absent unless the logs of all members that
-                      may have data are known.
+                      Number of log entries that another member has and the survivor lacks; absent unless the logs
+                      of all members that may have data are known.
                     format: int64
                     type: integer
                   keptClaims:
@@ -8026,14 +8135,15 @@ spec:
                     type: array
                 type: object
               detachCopy:
-                description: 'Makes a cluster on copied volumes independent of the
-                  original: it gets new IDs and keys, and the data of its first member.'
+                description: |-
+                  Makes a cluster on copied volumes independent of the original: it gets new IDs and keys, and
+                  the data of its first member.
                 properties:
                   revisionBump:
                     default: 1000000000
                     description: |-
-                      Number that is added to the revision, so that clients of the original with a cache read all data again. 0 keeps the
-                      revision and the history.
+                      Number that is added to the revision, so that clients of the original with a cache read all
+                      data again. 0 keeps the revision and the history.
                     format: int64
                     minimum: 0
                     type: integer
@@ -8052,8 +8162,8 @@ spec:
                 type: object
               recoverQuorum:
                 description: |-
-                  Recovers the cluster from one survivor after most members are permanently lost. Writes that the survivor has not
-                  received are lost.
+                  Recovers the cluster from one survivor after most members are permanently lost. Writes that
+                  the survivor has not received are lost.
                 properties:
                   confirm:
                     description: UID of the cluster, so that no other cluster is recovered
@@ -8067,8 +8177,9 @@ spec:
                     type: boolean
                   revisionBump:
                     description: |-
-                      Number that is added to the revision, so that clients with a cache read all data again. 0 keeps the revision and the
-                      history. The default is 1000000000 for a store of Kubernetes, and 0 for others.
+                      Number that is added to the revision, so that clients with a cache read all data again. 0
+                      keeps the revision and the history. The default is 1000000000 for a store of Kubernetes, and
+                      0 for others.
                     format: int64
                     maximum: 1000000000000
                     minimum: 0
@@ -8091,8 +8202,8 @@ spec:
                   fenced:
                     default: false
                     description: |-
-                      Whether the member's node is known to be shut down. Its current pod is then deleted without confirmation by the
-                      node.
+                      Whether the member's node is known to be shut down. Its current pod is then deleted without
+                      confirmation by the node.
                     type: boolean
                   ordinal:
                     description: Ordinal of the member.
@@ -8220,8 +8331,8 @@ spec:
                           rule: has(self.credentialsSecretName) != has(self.serviceAccountName)
                       newest:
                         description: |-
-                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path` then names the
-                          directory in which its backups were written.
+                          Restores the newest backup of a cluster, even if all objects of Kubernetes are lost. `path`
+                          then names the directory in which its backups were written.
                         properties:
                           before:
                             description: Ignores backups that were taken after this
@@ -8245,8 +8356,9 @@ spec:
                       revisionBump:
                         default: 1000000000
                         description: |-
-                          Number that is added to the revision, so that clients with a cache notice the restore. It is added to the
-                          backup's revision, or to the cluster's newest one if that is known and higher. 0 for none.
+                          Number that is added to the revision, so that clients with a cache notice the restore. It is
+                          added to the backup's revision, or to the cluster's newest one if that is known and higher.
+                          0 for none.
                         format: int64
                         minimum: 0
                         type: integer
@@ -8267,8 +8379,9 @@ spec:
                             type: string
                           credentialsSecretName:
                             description: |-
-                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write them: `AWS_ACCESS_KEY_ID`,
-                              `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`, `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
+                              Secret with `accessKeyId` and `secretAccessKey`, or with variables as other tools write
+                              them: `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY`, and optionally `AWS_SESSION_TOKEN`,
+                              `AWS_REGION`, `HTTPS_PROXY` and `NO_PROXY`.
                             maxLength: 253
                             minLength: 1
                             type: string
@@ -8311,8 +8424,8 @@ spec:
                           virtualHostedStyle:
                             default: false
                             description: |-
-                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does not contain the
-                              bucket in either case.
+                              Whether the service expects the bucket in the host name instead of the path. `endpoint` does
+                              not contain the bucket in either case.
                             type: boolean
                         required:
                         - bucket
@@ -8325,8 +8438,8 @@ spec:
                             && self.serverSideEncryption == ''aws:kms'')'
                       until:
                         description: |-
-                          Also restores the archived changes since the backup, up to this point in time; `{}` for all changes. None if
-                          absent.
+                          Also restores the archived changes since the backup, up to this point in time; `{}` for all
+                          changes. None if absent.
                         properties:
                           revision:
                             description: Restores the changes up to and including
@@ -8432,16 +8545,17 @@ spec:
                 x-kubernetes-list-type: map
               fencedPod:
                 description: |-
-                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the task. Later pods are
-                  not deleted without confirmation by their nodes.
+                  UID of the pod whose node is shut down according to `fenced`: the pod at the start of the
+                  task. Later pods are not deleted without confirmation by their nodes.
                 type: string
               finishedAt:
                 description: Time when it finished.
                 format: date-time
                 type: string
               memberId:
-                description: ID of the member to replace, 16 hexadecimal digits. The
-                  new member has another ID and is not replaced again.
+                description: |-
+                  ID of the member to replace, 16 hexadecimal digits. The new member has another ID and is not
+                  replaced again.
                 type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
@@ -8452,8 +8566,8 @@ spec:
                 properties:
                   behind:
                     description: |-
-                      Number of log entries that another member has and the survivor lacks; absent unless the logs of all members that
-                      may have data are known.
+                      Number of log entries that another member has and the survivor lacks; absent unless the logs
+                      of all members that may have data are known.
                     format: int64
                     type: integer
                   keptClaims:
@@ -8541,8 +8655,9 @@ spec:
             properties:
               certificateSecretName:
                 description: |-
-                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key` and `ca.crt`. It renews the
-                  certificate automatically, and the Secret is deleted with the user. An existing Secret is not changed.
+                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key`
+                  and `ca.crt`. It renews the certificate automatically, and the Secret is deleted with the
+                  user. An existing Secret is not changed.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -8551,9 +8666,9 @@ spec:
                   rule: self.matches('^[a-z0-9]+(([.]|-+)[a-z0-9]+)*$')
               certificateSecretNamespace:
                 description: |-
-                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must exist, with the annotation
-                  `metastore.io/certificate-of: <namespace>/<name>` of this object. When this object is deleted, the operator removes the
-                  certificate from the Secret.
+                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must
+                  exist, with the annotation `metastore.io/certificate-of: <namespace>/<name>` of this object.
+                  When this object is deleted, the operator removes the certificate from the Secret.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -8566,8 +8681,9 @@ spec:
                 minLength: 1
                 type: string
               passwordSecret:
-                description: The password; if absent, the user authenticates with
-                  a certificate whose common name is the user's.
+                description: |-
+                  The password; if absent, the user authenticates with a certificate whose common name is the
+                  user's.
                 properties:
                   key:
                     default: password
@@ -8707,8 +8823,9 @@ spec:
             properties:
               certificateSecretName:
                 description: |-
-                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key` and `ca.crt`. It renews the
-                  certificate automatically, and the Secret is deleted with the user. An existing Secret is not changed.
+                  Secret in which the operator stores a client certificate for the user: `tls.crt`, `tls.key`
+                  and `ca.crt`. It renews the certificate automatically, and the Secret is deleted with the
+                  user. An existing Secret is not changed.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -8717,9 +8834,9 @@ spec:
                   rule: self.matches('^[a-z0-9]+(([.]|-+)[a-z0-9]+)*$')
               certificateSecretNamespace:
                 description: |-
-                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must exist, with the annotation
-                  `metastore.io/certificate-of: <namespace>/<name>` of this object. When this object is deleted, the operator removes the
-                  certificate from the Secret.
+                  Namespace of that Secret; the user's own if absent. In another namespace the Secret must
+                  exist, with the annotation `metastore.io/certificate-of: <namespace>/<name>` of this object.
+                  When this object is deleted, the operator removes the certificate from the Secret.
                 maxLength: 63
                 minLength: 1
                 type: string
@@ -8732,8 +8849,9 @@ spec:
                 minLength: 1
                 type: string
               passwordSecret:
-                description: The password; if absent, the user authenticates with
-                  a certificate whose common name is the user's.
+                description: |-
+                  The password; if absent, the user authenticates with a certificate whose common name is the
+                  user's.
                 properties:
                   key:
                     default: password
