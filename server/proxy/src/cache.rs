@@ -3,9 +3,11 @@
 //! The KV service of the proxy adds the response of each range, answers serializable ranges from
 //! the cache, and invalidates entries after each write that it has forwarded.
 //!
-//! Guarantees: after a write through this proxy, no response from before that write is returned.
-//! Writes that bypass this proxy are seen after [`MAX_AGE`] at the latest. A client gets only
-//! responses to requests with the same token. The number and the size of the entries are limited.
+//! Guarantees: after this proxy has answered a write of the KV service, no response from before
+//! that write is returned. Other changes are seen after [`MAX_AGE`] at the latest: those that
+//! bypass this proxy, that a client has cancelled, or that leases, locks and elections make. A
+//! client gets only responses to requests with the same token. The number and the size of the
+//! entries are limited.
 
 use std::collections::HashMap;
 use std::time::Duration;
