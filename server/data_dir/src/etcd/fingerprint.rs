@@ -14,7 +14,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context;
 use metastore_engine::replace_file;
-use metastore_etcd_wal::{LogEnd, Position, last_segment};
+use metastore_etcd_wal::{LogEnd, Position, RaftLog, last_segment};
 use serde::{Deserialize, Serialize};
 
 use super::EtcdFiles;
@@ -153,9 +153,19 @@ impl EtcdFingerprint {
     }
 }
 
-/// Returns whether etcdutl has written the database, and etcd has not elected a leader since.
+/// Returns whether etcdutl has written the files, and etcd has not begun an election since.
 pub(super) fn is_restored(files: &EtcdFiles) -> bool {
-    open_database(&files.database()).is_ok_and(|(_, cluster)| cluster.term == RESTORED_TERM)
+    let Ok((_, cluster)) = open_database(&files.database()) else {
+        return false;
+    };
+    if cluster.term != RESTORED_TERM {
+        return false;
+    }
+
+    // etcd commits to its database only every 100 ms. If it has ended before its first commit as
+    // the member of a working cluster, only the log shows the later term.
+    let log = RaftLog::read(&files.wal, cluster.consistent_index);
+    log.is_ok_and(|log| log.hard_state.term == RESTORED_TERM)
 }
 
 /// Returns when a segment was written, if `term` shows that etcd has not elected a leader since a

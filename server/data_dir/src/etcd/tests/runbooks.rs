@@ -5,6 +5,18 @@ use std::time::{Duration, SystemTime};
 
 use super::*;
 
+/// The log that etcdutl writes beside a database that includes the entry 10.
+const RESTORED_LOG: TestLog<'_> = TestLog {
+    hard_state: HardState {
+        term: 1,
+        vote: MEMBER,
+        commit: 10,
+    },
+    snapshot: Some(Position { term: 1, index: 10 }),
+    entries: &[],
+    ..LOG
+};
+
 /// Returns an imported directory with a file `written` in the data of MetaStore. With `is_earlier`, it looks as earlier
 /// versions leave it.
 fn imported(root: &TempDir, is_earlier: bool) -> Location {
@@ -53,7 +65,10 @@ fn member_can_be_renamed_replaced_and_put_back() {
         fs::rename(etcd(&restored).directory.join("member"), &member).expect("replaced");
         // An older copy is refused, and a restore is not.
         assert!(import_error(&location).contains("replace the member"));
+        // The database alone does not show a restore, because it lags behind the log.
         write_database_at(&restored, (1, 10), &member.join("snap/db"));
+        assert!(import_error(&location).contains("replace the member"));
+        RESTORED_LOG.write(&member.join("wal"));
         assert_eq!(continues(&location), Some(false));
         fs::remove_dir_all(&member).expect("deleted");
         assert_eq!(continues(&location), None);
