@@ -93,7 +93,7 @@ pub(crate) struct Disk {
     marks: BTreeSet<Mark>,
     /// Whether a member may refuse it. This outlasts the marks.
     is_suspect: bool,
-    /// Whether it was restored, and has not served since.
+    /// Whether it was restored, and its member has not served since. This outlasts emptying it.
     is_unused: bool,
     /// Whether the previous release has run on it since the tested binary last served from it.
     is_from_previous: bool,

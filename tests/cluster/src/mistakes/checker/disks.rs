@@ -27,6 +27,8 @@ impl Checker {
     pub(crate) fn record_emptied(&mut self, node: Node) {
         self.disks[node] = Disk {
             lineage: self.full_cluster_of(node),
+            // The other members still do not know that this one has ever run.
+            is_unused: self.disks[node].is_unused,
             ..Disk::default()
         };
         self.mark(node, Mark::Emptied);
