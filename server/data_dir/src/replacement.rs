@@ -167,11 +167,17 @@ pub fn keep_etcd_out(location: &Location) -> anyhow::Result<()> {
     created.context("keep etcd from starting in the data directory")
 }
 
-/// Returns whether the directory has neither a member's identity nor files of etcd.
+/// Returns whether the directory is known to have neither a member's identity nor files of etcd.
 pub fn is_blank(location: &Location) -> bool {
     let layout = Layout::of(&location.directory);
-    !Identity::exists(&location.directory)
-        && !layout.member.join("snap").exists()
+    // If `member` cannot be read, for example because it belongs to root after a restore, each of
+    // its files seems to be missing. That is no proof, and the start must report the error.
+    let Ok(has_files_of_etcd) = layout.member.join("snap").try_exists() else {
+        return false;
+    };
+
+    !has_files_of_etcd
+        && !Identity::exists(&location.directory)
         && matches!(layout.find(), Ok(None))
 }
 
@@ -358,4 +364,24 @@ fn rename(from: &Path, to: &Path) -> anyhow::Result<()> {
         .and_then(|()| sync_parent(to))
         .and_then(|()| sync_parent(from));
     moved.with_context(|| format!("move {} to {}", from.display(), to.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+    use crate::directory::tests::new_location;
+
+    #[test]
+    fn a_member_that_cannot_be_read_is_not_blank() {
+        let (_root, location) = new_location();
+        assert!(is_blank(&location));
+        fs::create_dir(&location.directory).expect("created");
+        assert!(is_blank(&location));
+
+        // Unlike missing permissions, a link to itself also stops root.
+        symlink("member", location.directory.join("member")).expect("linked");
+        assert!(!is_blank(&location));
+    }
 }
