@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use metastore_metrics::{BOOLEAN, metrics};
 use metastore_proto::commandpb::Command;
+use metastore_proto::commandpb::command::Request;
 use metastore_state_machine::{Error, Observer, Outcome, Response};
 
 use crate::request_kind::RequestKind;
@@ -119,7 +120,13 @@ impl ApplyTimer {
             );
         }
 
-        if !is_success(outcome) {
+        // As in etcd, a rejected addition or removal of a member is not logged here. Each repair
+        // has two of them (`replacement` in the crate `metastore_raft`).
+        let changes_members = matches!(
+            command.request,
+            Some(Request::MemberAdd(_) | Request::MemberRemove(_))
+        );
+        if !is_success(outcome) && !changes_members {
             tracing::warn!(?took, %request, response = "", error, "failed to apply request");
         }
 
@@ -147,7 +154,6 @@ impl Observer for ApplyTimer {
 #[cfg(test)]
 mod tests {
     use metastore_metrics::Collect;
-    use metastore_proto::commandpb::command::Request;
     use metastore_proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
     use metastore_proto::requests::command;
     use metastore_state_machine::AppliedCommand;

@@ -104,6 +104,11 @@ async fn a_member_waits_for_a_quorum_and_a_leader_with_the_flag() -> Result<()> 
     cluster.member(0).start().await?;
     wait_repaired(&mut cluster, 2).await?;
     wait_for_metric(cluster.member(2), "metastore_repairs_total", 1.0).await?;
+
+    let log = cluster.member(1).process()?.lines();
+    let is_failure = |line: &&String| line.contains("failed to apply request");
+    let failures: Vec<_> = log.iter().filter(is_failure).collect();
+    ensure!(failures.is_empty(), "the repair has logged {failures:?}");
     same_hashes(&urls(&cluster)).await.map(drop)
 }
 
