@@ -11,7 +11,8 @@ use crate::flag::command_line;
 /// A member of a new cluster that is created with data.
 #[derive(Args)]
 pub(super) struct MemberArgs {
-    /// The new data directory, by default `<name>.etcd`. It must be empty or not exist.
+    /// The new data directory, by default `<name>.etcd`. Move only the folder `member` out of an
+    /// existing one; its backups can stay.
     #[arg(long, default_value = "")]
     data_dir: String,
     /// Separate directory for the log.
