@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Switches three control-plane nodes of the real kubeadm to MetaStore and back, and repairs and restores them, with the commands
-# of docs/en/control-planes.md and deleted-data.md. Needs root.
+# of docs/en/kubeadm.md and deleted-objects.md. Needs root.
 #   tests/kubeadm/run.sh                       runs all steps, and deletes the machines
 #   tests/kubeadm/run.sh STEP...               runs these steps, and keeps the machines until the step `delete`
 #   tests/kubeadm/run.sh on NAME COMMAND...    runs a command on cp1, cp2, cp3 or worker
@@ -14,7 +14,7 @@ set -euo pipefail
 . "$root/tests/kubeadm/undelete.sh"
 STEPS=(build create undo_first switch set_variables undelete repair restore upgrade rejoin return_to_etcd rollback recover)
 FROM="${KUBEADM_FROM:-1.36}" TO="${KUBEADM_TO:-1.37}"
-PAGE="$root/docs/en/control-planes.md"
+PAGE="$root/docs/en/kubeadm.md"
 
 main() {
   [ "$(id -u)" -eq 0 ] || die "the machines need root: they are namespaces and cgroups"
