@@ -24,25 +24,30 @@ fi
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
 
-# add_page PAGE PREFIX: copies the page into $book, and prints its line of the sidebar.
+# add_page PAGE PREFIX: copies the page into $book, and prints its line of the sidebar. The search finds it if $is_searched.
 add_page() {
   local path links=(awk -f "$here/links.awk" -v page="$1" -v language="$language" -v repository="$REPOSITORY")
   path="$("${links[@]}" -v only_path=1)"
   [ ! -e "$book/src/$path" ] || die "$1 and another page would both be $path in the site"
   mkdir -p "$(dirname "$book/src/$path")"
-  "${links[@]}" "$1" >"$book/src/$path"
+  "${links[@]}" "$1" | awk -f "$here/tables.awk" -v name="$(basename "$path" .md)" >"$book/src/$path"
+  [ "$is_searched" = true ] || echo "search.chapter.\"$path\".enable = false" >>"$book/book.toml"
   echo "$2[$(sed -n '1s/^# //p' "$1")]($path)"
 }
 
 # add_pages: adds all pages of $language, and prints the sidebar.
 add_pages() {
-  local line
+  local line is_searched=true
   if [ "$language" = en ]; then add_page README.md ""; else add_page README.zh.md ""; fi
   while read -r line; do
+    case "$line" in
+      =*) is_searched=true ;;
+      -*) is_searched=false ;;
+    esac
     case "$language:$line" in
       *:\#* | *:) ;;
-      en:=*) line="${line%% |*}"; printf '\n#%s\n\n' "${line#=}" ;;
-      zh:=*) printf '\n#%s\n\n' "${line#*|}" ;;
+      en:[=-]*) line="${line%% |*}"; printf '\n#%s\n\n' "${line#?}" ;;
+      zh:[=-]*) printf '\n#%s\n\n' "${line#*|}" ;;
       *) add_page "${line/LANGUAGE/$language}" "- " ;;
     esac
   done <"$here/contents.txt"
@@ -53,7 +58,7 @@ rm -rf "$site"
 for language in en zh; do
   book="$scratch/$language"
   mkdir -p "$book/src"
-  cp "$here/book.toml" "$here/search.js" "$book/"
+  cp "$here/book.toml" "$here/search.js" "$here/style.css" "$book/"
   cp -r docs/images "$book/src/"
   add_pages >"$book/src/SUMMARY.md"
   MDBOOK_LOG=warn MDBOOK_BOOK__LANGUAGE="$language" MDBOOK_OUTPUT__HTML__GIT_REPOSITORY_URL="$REPOSITORY" \
