@@ -131,9 +131,9 @@ cluster-privileged:
 	@$(CONFORMANCE_ROCKSDB) $(DNS_CASES)
 	@scripts/test-units.sh metastore --test flags memory_is_locked_with_the_flag
 
-## pages: run the commands in the getting started guide and the operations pages
+## pages: run the commands of the manual on hosts with systemd, and compare their output; ARGS selects pages
 pages:
-	@scripts/test-pages.sh
+	@scripts/test-pages.sh $(ARGS)
 
 ## e2e: start a real Kubernetes that stores its objects in a member, and test the operator's main features on it
 e2e:

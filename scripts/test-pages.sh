@@ -1,46 +1,47 @@
 #!/usr/bin/env bash
-# Runs the commands of the member's pages (scripts/pages.sh) in an empty network namespace. Also checks that both languages have the
-# same commands, on the operator's pages too.
-# METASTORE_BIN selects a binary other than the debug build. With --build, the script only builds and installs what it needs.
+# Checks all pages of the manual, and runs the commands of the host pages (tests/pages/README.md).
+#   test-pages.sh [--show] [--slow] [PAGE...]        needs root
+#   test-pages.sh --try [--until LINE] SET-UP|PAGE   opens a shell on the first host
+#   test-pages.sh --build                            only builds and installs what it needs
+#   test-pages.sh --runner                           prints the path of the binary that runs pages
+# METASTORE_BIN and METASTORE_PAGES_BIN select binaries other than the debug builds.
 set -euo pipefail
 . "$(dirname "$0")/environment.sh"
 . "$root/scripts/packages.sh"
-. "$root/scripts/pages.sh"
 cd "$root"
-MAX_SECONDS=300
-[ "${*:---build}" = --build ] || die "usage: test-pages.sh [--build]"
 
-scratch="$(mktemp -d)"
-trap 'rm -rf "$scratch"' EXIT
+runner="${METASTORE_PAGES_BIN:-}"
+if [ -z "$runner" ]; then
+  scripts/cargo.sh build --quiet --locked --package metastore-pages >&2
+  runner="$CARGO_TARGET_DIR/debug/metastore-pages"
+fi
+if [ "${1:-}" = --runner ]; then
+  echo "$runner"
+  exit
+fi
 
-extract_commands etcd-backups "${member_pages[@]}" "${operator_pages[@]}"
-# None of its commands can run here.
-compare_commands installation
-# tests/kubeadm runs those for kubeadm.
-compare_commands control-planes
-compare_commands deleted-data
-
-command -v ip >/dev/null || install_packages "a network for the commands of the pages" iproute2
-command -v openssl >/dev/null || install_packages "a certificate for the commands of the pages" openssl
+# The hosts have this machine's /usr.
+missing=()
+for tool in systemctl:systemd ip:iproute2 pgrep:procps openssl:openssl curl:curl jq:jq; do
+  PATH=/usr/sbin:/usr/bin command -v "${tool%:*}" >/dev/null || missing+=("${tool#*:}")
+done
+[ ${#missing[@]} -eq 0 ] || install_packages "running the commands of the pages" "${missing[@]}"
 if [ -z "${METASTORE_BIN:-}" ]; then
   # The same build as for the cluster tests.
-  "$root/scripts/cargo.sh" test "${server_packages[@]}" --test start_and_stop --no-run
+  scripts/cargo.sh test "${server_packages[@]}" --test start_and_stop --no-run
   METASTORE_BIN="$CARGO_TARGET_DIR/debug/metastore"
 fi
 reference="$(tests/reference/build.sh)"
-[ $# -eq 0 ] || exit 0
+[ "${1:-}" != --build ] || exit 0
 
-mkdir "$scratch/bin"
-ln -s "$(realpath "$METASTORE_BIN")" "$scratch/bin/metastore"
-ln -s "$reference/etcd" "$reference/etcdctl" "$reference/etcdutl" "$scratch/bin/"
+binaries="$(mktemp -d)"
+trap 'rm -rf "$binaries"' EXIT
+ln -s "$(realpath "$METASTORE_BIN")" "$binaries/metastore"
+ln -s "$reference"/{etcd,etcdctl,etcdutl} "$binaries/"
 
-say "running the commands of: etcd-backups ${member_pages[*]}"
-as_root=()
-[ "$(id -u)" -eq 0 ] || as_root=(--user --map-root-user)
-run_commands "$MAX_SECONDS" env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$scratch/bin:$PATH:/usr/sbin:/sbin" \
-  unshare "${as_root[@]}" --net --pid --fork --kill-child --mount-proc <<END
-ip link set lo up
-. $(printf %q "$root/scripts/pages-beside-etcd.sh")
-for page in ${member_pages[*]}; do . "../docs/en/\$page.md"; done
-END
-echo "the commands in the pages succeed in order: etcd-backups ${member_pages[*]}"
+if [ "${1:-}" = --try ]; then
+  "$runner" try --binaries "$binaries" "${@:2}"
+else
+  "$runner" check
+  "$runner" hosts --binaries "$binaries" "$@"
+fi

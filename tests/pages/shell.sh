@@ -3,6 +3,7 @@
 
 # The first command that fails ends the block, but not the shell with its variables.
 set -E
+# shellcheck disable=SC2154 # the trap assigns it
 trap 'block_code=$?; [ "${#BASH_SOURCE[@]}" -eq 0 ] || return $block_code' ERR
 
 # run_block FILE: runs the commands in the file, and writes what they print to FILE.out.

@@ -7,6 +7,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use crate::output;
 use crate::page::{self, Action, Page, Step, Test};
 
+const OPERATOR_PAGES: &str = "tests/kubernetes/lab/pages.sh";
+
 pub(crate) fn path(language: &str, name: &str) -> String {
     format!("docs/{language}/{name}.md")
 }
@@ -35,6 +37,11 @@ pub(crate) fn read(language: &str, name: &str) -> Result<Page> {
 pub(crate) fn check(name: &str) -> Result<()> {
     let english = read("en", name)?;
     check_coverage(&english).map_err(|error| anyhow!("{}:{error}", path("en", name)))?;
+
+    if english.test == Test::Kubernetes {
+        let is_listed = output::contains_words(&fs::read_to_string(OPERATOR_PAGES)?, name);
+        ensure!(is_listed, "{OPERATOR_PAGES} does not run {name}.md");
+    }
 
     let chinese = read("zh", name)?;
     ensure!(
@@ -92,4 +99,39 @@ fn strip_comments(text: &str) -> String {
         .filter(|line| !line.trim_start().starts_with("# "));
     let code = code.map(|line| line.split(" # ").next().unwrap_or(line).trim_end());
     code.collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Page {
+        page::parse(text).unwrap()
+    }
+
+    #[test]
+    fn commands_need_a_test_or_a_reason() {
+        let block = "```sh\ntrue\n```";
+        assert!(check_coverage(&parse(block)).is_err());
+        for comment in ["test: hosts", "not tested: why", "page not tested: why"] {
+            check_coverage(&parse(&format!("<!-- {comment} -->\n{block}"))).unwrap();
+        }
+    }
+
+    #[test]
+    fn languages_may_differ_only_in_prose_and_in_the_comments_of_blocks() {
+        let english = "<!-- retry -->\n```sh\nls  # list\n```\n```text\n1 file\n```\n";
+        let differs = |other: &str| {
+            find_first_difference(&parse(english).steps, &parse(other).steps).is_some()
+        };
+
+        assert!(!differs(&format!(
+            "文字\n{}",
+            english.replace("list", "列出")
+        )));
+        assert!(differs(&english.replace("ls ", "ls -l")));
+        assert!(differs(&english.replace("1 file", "2 file")));
+        assert!(differs(&english.replace("<!-- retry -->", "")));
+        assert!(differs(&english.repeat(2)));
+    }
 }

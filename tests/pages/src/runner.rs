@@ -235,3 +235,6 @@ fn describe_failure(step: &Step, problem: &str, output: &str) -> String {
         describe(step, output)
     )
 }
+
+#[cfg(test)]
+mod tests;

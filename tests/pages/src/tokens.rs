@@ -4,8 +4,10 @@ const SIZE_UNITS: &str = "B kB KB MB GB TB KiB MiB GiB TiB";
 const ATTACHED_UNITS: &str = "ns us µs ms s m min h d K M G T Z";
 const DATE_WORDS: &str =
     "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec";
-/// A shorter run of hexadecimal digits can be a word. Ids are printed without leading zeros.
-const MIN_ID_DIGITS: usize = 8;
+/// Ids and checksums of 32 bits are printed without leading zeros, so they can be this short.
+const MIN_ID_DIGITS: usize = 4;
+/// Fewer letters without a decimal digit are a word, such as `added`.
+const MIN_ID_LETTERS: usize = 6;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Token {
@@ -66,9 +68,18 @@ fn word_length(text: &str) -> usize {
 }
 
 fn is_value(word: &str) -> bool {
+    is_id(word) || is_among(word, DATE_WORDS) || is_quantity(word)
+}
+
+fn is_id(word: &str) -> bool {
     let digits = word.strip_prefix("0x").unwrap_or(word);
-    let is_id = digits.len() >= MIN_ID_DIGITS && digits.chars().all(|c| c.is_ascii_hexdigit());
-    is_id || is_among(word, DATE_WORDS) || is_quantity(word)
+    let has_decimal_digit = digits.contains(|c: char| c.is_ascii_digit());
+    let min_length = if has_decimal_digit {
+        MIN_ID_DIGITS
+    } else {
+        MIN_ID_LETTERS
+    };
+    digits.len() >= min_length && digits.chars().all(|c| c.is_ascii_hexdigit())
 }
 
 /// Accepts `12`, `1m2.5s` and `20260102T030405Z`, but no version and no address.
