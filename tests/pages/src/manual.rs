@@ -66,7 +66,7 @@ fn check_coverage(page: &Page) -> Result<()> {
     for step in &page.steps {
         ensure!(
             page.test != Test::Undeclared || matches!(step.action, Action::Skip { .. }),
-            "{}: the page needs `<!-- test: SET-UP -->`, or the block `<!-- not tested: REASON -->`",
+            "{}: the page needs `test: SET-UP`, or the block `not tested: REASON`",
             step.line
         );
         let expected = &step.options.expected;

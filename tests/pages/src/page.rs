@@ -151,6 +151,7 @@ impl Parser {
             ("interrupt", "") => self.add_step(Action::RunHidden, "interrupt_background".into()),
             ("output", "any order") => self.options.expected.is_unordered = true,
             ("output", "not shown") => self.options.expected.lines = vec!["…".into()],
+            _ if is_for_other_tools(key, value) => {}
             (_, "") => bail!("unknown comment: {comment}"),
             ("test", _) => self.page.test = parse_test(value)?,
             ("page not tested", _) => self.page.test = Test::Excluded,
@@ -254,6 +255,11 @@ impl Parser {
         self.can_take_output = false;
         Ok(())
     }
+}
+
+/// Some comments say that a part of the page is generated, or that a test in Rust reads it.
+fn is_for_other_tools(key: &str, value: &str) -> bool {
+    key.starts_with("Generated ") || key.contains(".rs ") || value.starts_with("generated ")
 }
 
 fn parse_test(value: &str) -> Result<Test> {
