@@ -1,4 +1,4 @@
-# Sourced after workload.sh. Brings back deleted namespaces with the commands of docs/en/deleted-data.md.
+# Sourced after workload.sh. Brings back deleted namespaces with the commands of docs/en/deleted-objects.md.
 # shellcheck disable=SC2154 # environment.sh sets root
 MAX_UNDELETE_SECONDS=600
 
@@ -66,7 +66,7 @@ stop_deletion() {
 
 # follow_page NAMESPACE BLOCK...: finds the revision like a reader, and runs these blocks in the same shell.
 follow_page() {
-  local page="$root/docs/en/deleted-data.md" began="$EPOCHSECONDS" script block
+  local page="$root/docs/en/deleted-objects.md" began="$EPOCHSECONDS" script block
   # The default reserve would need a share of the test machine's disk.
   script="$(page_block "$page" variables)
     namespace=$1 backups+=' --reserve-bytes 1Gi'
@@ -74,6 +74,6 @@ follow_page() {
     revision=\$(awk '{ print \$3 }' found)"
   for block in "${@:2}"; do script+=$'\n'"$(page_block "$page" "$block")"; done
   on cp1 timeout "$MAX_UNDELETE_SECONDS" bash -euc "$script" || die "the commands of $page have failed; logs are in $STATE/log"
-  echo "soak: the commands of deleted-data.md for the namespace $1 took $((EPOCHSECONDS - began)) s"
+  echo "soak: the commands of deleted-objects.md for the namespace $1 took $((EPOCHSECONDS - began)) s"
   eventually "the second API server to stop" on cp1 sh -c '! pgrep -f "secure-port=1644[3]"'
 }
