@@ -259,7 +259,8 @@ impl Parser {
 
 /// Some comments say that a part of the page is generated, or that a test in Rust reads it.
 fn is_for_other_tools(key: &str, value: &str) -> bool {
-    key.starts_with("Generated ") || key.contains(".rs ") || value.starts_with("generated ")
+    let is_generated = key.starts_with("Generated ") || value.starts_with("generated ");
+    is_generated || key.starts_with("end of ") || key.contains(".rs ")
 }
 
 fn parse_test(value: &str) -> Result<Test> {
