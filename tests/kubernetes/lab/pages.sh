@@ -1,39 +1,89 @@
 #!/usr/bin/env bash
-# Runs the commands and manifests of the operator's pages (scripts/pages.sh) in the network of the lab's node, for the case
-# serial::pages. After each page, all custom resources must become ready. No release of the operator's chart may own the CRDs.
+# Runs the commands of the operator's pages in the network of the lab's node, and compares their
+# outputs, for the case serial::pages. tests/pages/README.md has the rules.
+#   tests/kubernetes/lab/pages.sh [--show] [PAGE...]    --show also prints the real outputs
+# Each page starts from an empty namespace, and from one of the set-ups in page-steps.sh. No release
+# of the operator's chart may own the CRDs.
 set -euo pipefail
 . "$(dirname "$0")/lab.sh"
-. "$root/scripts/pages.sh"
-MAX_SECONDS=1800
-# The namespaces that the pages create.
-namespaces=(metastore billing)
-is_up || die "the lab is not up"
+pages=(
+  operator operator-production clients operator-certificates backups operator-restore
+  operator-recover-quorum maintenance pods operator-migration runbooks
+)
+# With the lab's first node, they make three zones for the production cluster.
+workers=(worker-b worker-c)
 
-scratch="$(mktemp -d)"
-# The pages change the context.
-cp "$E2E_KUBECONFIG" "$scratch/kubeconfig"
-export KUBECONFIG="$scratch/kubeconfig"
-remove_objects() {
-  helm uninstall metastore-operator --namespace metastore --ignore-not-found --wait
-  kubectl delete namespace "${namespaces[@]}" --ignore-not-found
+main() {
+  local page options=()
+  if [ "${1:-}" = --show ]; then
+    options=(--show)
+    shift
+  fi
+  [ $# -eq 0 ] || pages=("$@")
+  is_up || die "the lab is not up"
+  runner="$("$root/scripts/test-pages.sh" --runner)"
+
+  scratch="$(mktemp -d)"
+  export KUBECONFIG="$scratch/kubeconfig"
+  cp "$E2E_KUBECONFIG" "$KUBECONFIG"
+  trap cleanup EXIT
+
+  for page in "${pages[@]}"; do
+    remove_objects
+    # The pages change the context.
+    cp "$E2E_KUBECONFIG" "$KUBECONFIG"
+    kubectl create namespace metastore >/dev/null
+    kubectl apply --namespace metastore --filename "$here/../cpu-requests.yaml" >/dev/null
+    if [ "$page" = operator-production ]; then add_zones; fi
+    run_page "${options[@]}" "$page"
+  done
 }
+
 cleanup() {
-  [ $? -eq 0 ] || kubectl get "$kinds,pods" --namespace metastore --output=wide >&2 || true
+  [ $? -eq 0 ] || kubectl get metastore,pods --namespace metastore --output=wide >&2 || true
   remove_objects
   rm -rf "$scratch"
 }
-kinds="$(basename --suffix=.yaml "$root"/crds/*.yaml | paste --serial --delimiters=,)"
-trap cleanup EXIT
 
-extract_commands "${operator_pages[@]}"
-remove_objects
-run_commands "$MAX_SECONDS" env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$PATH" KUBECONFIG="$KUBECONFIG" \
-  charts="$root/charts" kinds="$kinds" pages="${operator_pages[*]}" \
-  nsenter --target "$(cat "$LAB/init.pid")" --net unshare --pid --fork --kill-child --mount-proc <<'END'
-# The charts of this checkout take the place of the published ones, in every version.
-helm() { command helm "${@/#oci:\/\/ghcr.io\/metastore-io\/charts/$charts}"; }
-for page in $pages; do
-  . "../docs/en/$page.md"
-  kubectl wait "$kinds" --all --for=condition=Ready --timeout=10m
-done
-END
+# The kernel kills all processes of the page when its PID namespace ends.
+run_page() {
+  cd "$root"
+  env -i HOME="$scratch" LC_ALL="$LC_ALL" PATH="$PATH" KUBECONFIG="$KUBECONFIG" TZ=UTC \
+    charts="$root/charts" \
+    nsenter --target "$(cat "$LAB/init.pid")" --net \
+    unshare --pid --fork --kill-child --mount-proc \
+    "$runner" kubernetes --functions "$here/page-steps.sh" "$@"
+}
+
+add_zones() {
+  local worker images
+  mapfile -t images < <(ctr_images ls --quiet | grep '^docker.io/.*/\(metastore-operator\|versitygw\):')
+  for worker in "${workers[@]}"; do
+    "$here/worker.sh" add "$worker" pages "zone-${worker#worker-}"
+    ctr_images export - "${images[@]}" |
+      "$here/worker.sh" run "$worker" ctr --namespace k8s.io images import - >/dev/null
+    kubectl taint node "$worker" pool- >/dev/null
+  done
+  kubectl label node lab topology.kubernetes.io/zone=zone-a >/dev/null
+}
+
+ctr_images() { in_node ctr --namespace k8s.io images "$@"; }
+
+remove_objects() {
+  local worker
+  {
+    # These fail if there is no such cluster, or no CRD yet.
+    kubectl patch metastorecluster orders --namespace metastore --type merge \
+      --patch '{"spec":{"deletionProtection":false}}' 2>/dev/null || true
+    kubectl delete metastore --all --namespace metastore 2>/dev/null || true
+    helm uninstall metastore-operator --namespace metastore --ignore-not-found --wait
+    kubectl delete namespace metastore billing --ignore-not-found
+    kubectl label node lab topology.kubernetes.io/zone-
+  } >/dev/null
+
+  for worker in "${workers[@]}"; do
+    if [ -d "$LAB/workers/$worker" ]; then "$here/worker.sh" delete "$worker"; fi
+  done
+}
+
+main "$@"

@@ -1,4 +1,4 @@
-//! The commands and manifests of the operator's pages work one after another.
+//! The commands of each page about the operator work, and print what the page shows.
 
 use anyhow::Result;
 use metastore_kubernetes_tests::{UninstalledChart, run_pages};
