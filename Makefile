@@ -36,6 +36,11 @@ crds:
 manifests:
 	@scripts/manifests.sh
 
+## commands: generate docs/*/commands.md from the help of metastore and of the kubectl plugin
+commands:
+	@UPDATE_EXPECT=1 scripts/test-units.sh kubectl-metastore the_help_is_unchanged
+	@UPDATE_EXPECT=1 scripts/test-units.sh metastore --test commands_page
+
 ## site: build the manual in both languages as a searchable site, in target/site
 site:
 	@scripts/site/build.sh
@@ -201,6 +206,10 @@ e2e-self-hosted:
 
 ## circle: an alias of e2e-self-hosted
 circle: e2e-self-hosted
+
+## site-layout: check in Chromium that each page of the site is readable at 400 and 1,280 pixels; ARGS selects pages, SCREENSHOTS=<directory> saves pictures
+site-layout:
+	@tests/site/run.sh $(ARGS)
 
 ## arm64: run the tests of the engine and the raft log for arm64, in qemu
 arm64:
