@@ -29,7 +29,7 @@ use page::Test;
 use sandbox::Sandbox;
 
 /// A page mostly waits for elections and restarts.
-const DEFAULT_JOBS: usize = 3;
+const DEFAULT_JOBS: usize = 4;
 
 fn main() -> ExitCode {
     match arguments::parse(env::args().skip(1)).and_then(|arguments| run(&arguments)) {

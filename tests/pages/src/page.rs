@@ -151,6 +151,8 @@ impl Parser {
             ("interrupt", "") => self.add_step(Action::RunHidden, "interrupt_background".into()),
             ("output", "any order") => self.options.expected.is_unordered = true,
             ("output", "not shown") => self.options.expected.lines = vec!["…".into()],
+            // The examples of such a page come from the sources.
+            _ if key.starts_with("Generated from ") => self.page.test = Test::Excluded,
             _ if is_for_other_tools(key, value) => {}
             (_, "") => bail!("unknown comment: {comment}"),
             ("test", _) => self.page.test = parse_test(value)?,
@@ -259,8 +261,7 @@ impl Parser {
 
 /// Some comments say that a part of the page is generated, or that a test in Rust reads it.
 fn is_for_other_tools(key: &str, value: &str) -> bool {
-    let is_generated = key.starts_with("Generated ") || value.starts_with("generated ");
-    is_generated || key.starts_with("end of ") || key.contains(".rs ")
+    value.starts_with("generated ") || key.starts_with("end of ") || key.contains(".rs ")
 }
 
 fn parse_test(value: &str) -> Result<Test> {
