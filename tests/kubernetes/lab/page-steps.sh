@@ -22,6 +22,19 @@ has_value() {
   value="$(etcdctl get "$1" --print-value-only)" && [ "$value" = "$2" ]
 }
 
+# Waits until the operator has nothing left to do, and orders-0 leads, as in the pages' outputs.
+settle() {
+  wait_for metastorecluster/orders Progressing=false
+  kubectl metastore move-leader orders orders-0
+}
+
+# node_of POD, zone_of POD
+node_of() { kubectl get pod "$1" --output jsonpath='{.spec.nodeName}'; }
+zone_of() {
+  kubectl get node "$(node_of "$1")" \
+    --output jsonpath='{.metadata.labels.topology\.kubernetes\.io/zone}'
+}
+
 # Set-ups
 
 set_up_operator() {
