@@ -17,9 +17,10 @@ const ENGLISH: &str = "# Commands
 [中文](../zh/commands.md)
 
 <!-- Generated from the help of the binaries by `make commands`. -->
-This page has the help of [`metastore`](#metastore), with all flags of a member, and of the plugin
-[`kubectl metastore`](#kubectl-metastore). In a terminal, add `--help` to a command for the same text.
-[Configuration](configuration.md) explains how a member reads flags, variables and its file.
+This page has the help of all commands of [`metastore`](#metastore) and of the plugin
+[`kubectl metastore`](#kubectl-metastore). In a terminal, add `--help` to a command for the same
+text. The [flags of a member](configuration.md#flags) have their own page, and so have
+[connections, exit codes and JSON output](command-line.md).
 ";
 
 const CHINESE: &str = "# 命令
@@ -27,8 +28,8 @@ const CHINESE: &str = "# 命令
 [English](../en/commands.md)
 
 <!-- Generated from the help of the binaries by `make commands`. -->
-本页是 [`metastore`](#metastore)（包括成员的全部参数）和插件 [`kubectl metastore`](#kubectl-metastore) 的帮助，保留英文原文。
-在终端中给命令加上 `--help` 可以看到同样的内容。[配置](configuration.md)说明成员如何读取参数、环境变量和配置文件。
+本页是 [`metastore`](#metastore) 和插件 [`kubectl metastore`](#kubectl-metastore) 所有命令的帮助，保留英文原文。
+在终端中给命令加上 `--help` 可以看到同样的内容。[成员的参数](configuration.md#参数)以及[连接、退出码和 JSON 输出](command-line.md)另有专页。
 ";
 
 #[test]
@@ -76,15 +77,12 @@ impl Page {
     /// Adds a command of the server's binary, followed by its subcommands.
     fn add_server_command(&mut self, name: &str) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_metastore"));
-        match name.strip_prefix("metastore ") {
-            Some(words) => command.arg("help").args(words.split(' ')),
-            None => command.arg("--help"),
-        };
+        command.arg("help").args(name.split(' ').skip(1));
         // The help shows the values of variables. The one that stays is set to measure coverage.
         let kept = env::vars().filter(|(name, _)| name == "LLVM_PROFILE_FILE");
         let output = command.env_clear().envs(kept).output().expect("it runs");
         assert!(output.status.success(), "{name} has no help: {output:?}");
-        let help = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
+        let help = String::from_utf8(output.stdout).expect("UTF-8");
 
         self.add_command(name, &help);
         for section in sections(&help) {

@@ -9,7 +9,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -19,14 +19,22 @@ use crate::snapshot::{STYLES, Snapshot};
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(120);
 const WINDOW_HEIGHT: u32 = 900;
 /// A screenshot of a longer page shows only its beginning.
-const MAX_SCREENSHOT_HEIGHT: f64 = 16_000.0;
+const MAX_SCREENSHOT_HEIGHT: f64 = 10_000.0;
+
+/// mdBook decides while a page loads whether the sidebar is open. To load each page only once, this
+/// script repeats that decision, and ends the sidebar's animation. It returns the window's width.
+const AFTER_RESIZE: &str = "
+    document.getElementById('mdbook-sidebar-toggle-anchor').checked = innerWidth >= 1080;
+    document.getAnimations().forEach((animation) => animation.finish());
+    document.fonts.ready.then(() => innerWidth)";
 
 /// Chromium reads requests from the file descriptor 3, and writes responses to 4.
 const LAUNCHER: &str =
     r#"exec "${CHROMIUM:-chromium-headless-shell}" "$@" 3<&0 4>&1 </dev/null >&2"#;
-const FLAGS: [&str; 10] = [
+const FLAGS: [&str; 11] = [
     "--headless",
     "--remote-debugging-pipe",
+    "--hide-scrollbars",
     "--disable-gpu",
     "--disable-quic",
     "--no-first-run",
@@ -57,8 +65,8 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// Starts a browser with an empty profile, and opens a tab that is `width` pixels wide.
-    pub(crate) fn start(width: u32, rendering: Rendering) -> Result<Self> {
+    /// Starts a browser with an empty profile, and opens a tab.
+    pub(crate) fn start(rendering: Rendering) -> Result<Self> {
         let profile = tempfile::tempdir()?;
         let mut command = Command::new("sh");
         command.args(["-c", LAUNCHER, "sh"]).args(FLAGS);
@@ -93,28 +101,24 @@ impl Browser {
             is_loaded: false,
             _profile: profile,
         };
-        browser.open_tab(width).with_context(|| {
+        browser.open_tab().with_context(|| {
             let log = fs::read_to_string(log).unwrap_or_default();
             format!("Chromium does not start:\n{log}")
         })?;
         Ok(browser)
     }
 
-    fn open_tab(&mut self, width: u32) -> Result<()> {
+    fn open_tab(&mut self) -> Result<()> {
         let tab = self.call("Target.createTarget", json!({"url": "about:blank"}))?;
         let target = json!({"targetId": tab["targetId"], "flatten": true});
         self.session = Some(self.call("Target.attachToTarget", target)?["sessionId"].take());
 
         self.call("Page.enable", json!({}))?;
-        let screen = json!({
-            "width": width, "height": WINDOW_HEIGHT, "deviceScaleFactor": 1, "mobile": false,
-        });
-        self.call("Emulation.setDeviceMetricsOverride", screen)?;
         Ok(())
     }
 
-    /// Opens a file, and returns its layout after its scripts have run and its fonts have loaded.
-    pub(crate) fn open(&mut self, file: &Path) -> Result<Snapshot> {
+    /// Opens a file, and waits until its scripts have run.
+    pub(crate) fn open(&mut self, file: &Path) -> Result<()> {
         self.is_loaded = false;
         let url = format!("file://{}", file.display());
         let navigation = self.call("Page.navigate", json!({"url": url}))?;
@@ -124,9 +128,21 @@ impl Browser {
         while !self.is_loaded {
             self.receive()?;
         }
+        Ok(())
+    }
 
-        let fonts = json!({"expression": "document.fonts.ready", "awaitPromise": true});
-        self.call("Runtime.evaluate", fonts)?;
+    /// Returns the layout of the open page in a window of this width, once its fonts have loaded.
+    pub(crate) fn lay_out(&mut self, width: u32) -> Result<Snapshot> {
+        let screen = json!({
+            "width": width, "height": WINDOW_HEIGHT, "deviceScaleFactor": 1, "mobile": false,
+        });
+        self.call("Emulation.setDeviceMetricsOverride", screen)?;
+
+        let script = json!({"expression": AFTER_RESIZE, "awaitPromise": true});
+        let result = self.call("Runtime.evaluate", script)?;
+        let is_resized = result["result"]["value"] == width;
+        ensure!(is_resized, "the page is not {width} px wide: {result}");
+
         let styles = json!({"computedStyles": STYLES});
         let snapshot = self.call("DOMSnapshot.captureSnapshot", styles)?;
         Ok(serde_json::from_value(snapshot)?)

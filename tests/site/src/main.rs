@@ -8,9 +8,9 @@ mod browser;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
-use std::{env, fs, thread};
+use std::{env, fs};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 
 use browser::{Browser, Rendering};
 use snapshot::Block;
@@ -66,18 +66,21 @@ fn main() -> Result<()> {
         site.pages.sort();
     }
 
-    let faults = thread::scope(|scope| {
-        let phone = scope.spawn(|| check_site(&site, Screen::Phone));
-        let desktop = check_site(&site, Screen::Desktop)?;
-        let phone = phone
-            .join()
-            .map_err(|_| anyhow!("a check has panicked"))??;
-        anyhow::Ok([phone, desktop].concat())
-    })?;
-    for fault in &faults {
-        eprintln!("{fault}");
+    let rendering = match site.screenshots {
+        Some(_) => Rendering::Painted,
+        None => Rendering::LayoutOnly,
+    };
+    let mut browser = Browser::start(rendering)?;
+    let mut faults = 0;
+    for page in &site.pages {
+        browser.open(&site.directory.join(page))?;
+        for screen in [Screen::Phone, Screen::Desktop] {
+            let checked = check_page(&mut browser, &site, page, screen);
+            faults += checked.with_context(|| format!("failed to check {}", page.display()))?;
+        }
     }
-    ensure!(faults.is_empty(), "{} texts are unreadable", faults.len());
+
+    ensure!(faults == 0, "{faults} texts are unreadable");
     eprintln!(
         "soak: {} pages are readable at both widths",
         site.pages.len()
@@ -101,34 +104,26 @@ fn list_pages(site: &Path, directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-/// Returns a line for each block of the site that is unreadable on this screen.
-fn check_site(site: &Site, screen: Screen) -> Result<Vec<String>> {
+/// Prints each block of the open page that is unreadable on this screen, and returns their number.
+fn check_page(browser: &mut Browser, site: &Site, page: &Path, screen: Screen) -> Result<usize> {
     let width = screen.width();
-    let rendering = match site.screenshots {
-        Some(_) => Rendering::Painted,
-        None => Rendering::LayoutOnly,
-    };
-    let mut browser = Browser::start(width, rendering)?;
+    let blocks = browser.lay_out(width)?.blocks(width.into())?;
+    ensure!(!blocks.is_empty(), "the page shows no text");
 
-    let mut faults = Vec::new();
-    for page in &site.pages {
-        let place = format!("{} at {width} px", page.display());
-        let snapshot = browser.open(&site.directory.join(page));
-        let blocks = snapshot.context(place.clone())?.blocks(width.into())?;
-        ensure!(!blocks.is_empty(), "{place} shows no text");
-        for block in &blocks {
-            if let Some(fault) = find_fault(block, screen) {
-                let words = Vec::from_iter(block.text.split_whitespace()).join(" ");
-                let excerpt = String::from_iter(words.chars().take(EXCERPT_CHARACTERS));
-                faults.push(format!("{place}: {fault}: {excerpt}"));
-            }
+    let mut faults = 0;
+    for block in &blocks {
+        if let Some(fault) = find_fault(block, screen) {
+            let words = Vec::from_iter(block.text.split_whitespace()).join(" ");
+            let excerpt = String::from_iter(words.chars().take(EXCERPT_CHARACTERS));
+            eprintln!("{} at {width} px: {fault}: {excerpt}", page.display());
+            faults += 1;
         }
+    }
 
-        if let Some(directory) = &site.screenshots {
-            let file = directory.join(page).with_extension(format!("{width}.png"));
-            fs::create_dir_all(file.parent().unwrap_or(directory))?;
-            fs::write(file, browser.take_screenshot()?)?;
-        }
+    if let Some(directory) = &site.screenshots {
+        let file = directory.join(page).with_extension(format!("{width}.png"));
+        fs::create_dir_all(file.parent().unwrap_or(directory))?;
+        fs::write(file, browser.take_screenshot()?)?;
     }
     Ok(faults)
 }
