@@ -43,5 +43,5 @@ if [ "${1:-}" = --try ]; then
   "$runner" try --binaries "$binaries" "${@:2}"
 else
   "$runner" check
-  "$runner" hosts --binaries "$binaries" "$@"
+  "$runner" hosts --binaries "$binaries" --journals "$METASTORE_CACHE/pages" "$@"
 fi

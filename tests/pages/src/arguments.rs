@@ -10,7 +10,7 @@ const USAGE: &str = "usage, in the root of the repository:
   metastore-pages hosts --binaries DIRECTORY [--show] [--slow] [--jobs N] [PAGE...]
   metastore-pages try --binaries DIRECTORY [--until LINE] PAGE|SET-UP <COMMANDS
   metastore-pages kubernetes --functions FILE [--show] PAGE...
---timeout SECONDS limits each step.";
+--timeout SECONDS limits each step. --journals DIRECTORY keeps the journals of a failed page.";
 
 #[derive(Default)]
 pub(crate) struct Arguments {
@@ -19,6 +19,7 @@ pub(crate) struct Arguments {
     /// The directory with metastore, etcd, etcdctl and etcdutl.
     pub(crate) binaries: PathBuf,
     pub(crate) functions: PathBuf,
+    pub(crate) journals: Option<PathBuf>,
     pub(crate) shows_outputs: bool,
     pub(crate) includes_slow: bool,
     pub(crate) jobs: Option<usize>,
@@ -56,6 +57,7 @@ pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Arguments
             "--slow" => arguments.includes_slow = true,
             "--binaries" => arguments.binaries = value()?.into(),
             "--functions" => arguments.functions = value()?.into(),
+            "--journals" => arguments.journals = Some(value()?.into()),
             "--jobs" => arguments.jobs = Some(value()?.parse()?),
             "--until" => arguments.until_line = Some(value()?.parse()?),
             "--timeout" => arguments.step_timeout = Some(Duration::from_secs(value()?.parse()?)),

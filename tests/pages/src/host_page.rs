@@ -1,6 +1,7 @@
 //! Runs one page on fresh hosts, inside its sandbox.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -13,6 +14,7 @@ use crate::manual;
 use crate::page::{self, Page, Test};
 use crate::runner::Runner;
 
+const JOURNAL_LINES: usize = 15;
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(crate) fn run(arguments: &Arguments, cgroup: &Path) -> Result<()> {
@@ -34,7 +36,7 @@ pub(crate) fn run(arguments: &Arguments, cgroup: &Path) -> Result<()> {
     let result = set_up(&hosts[0], &test.set_up).and_then(|()| run_steps(arguments, &page, &hosts));
     if let Err(error) = result {
         for host in &hosts {
-            eprintln!("── journal of {}\n{}", host.name, host.journal()?);
+            report_journal(arguments, host)?;
         }
         return Err(error);
     }
@@ -43,6 +45,24 @@ pub(crate) fn run(arguments: &Arguments, cgroup: &Path) -> Result<()> {
     } else {
         Ok(())
     }
+}
+
+fn report_journal(arguments: &Arguments, host: &Host) -> Result<()> {
+    let journal = host.journal()?;
+    let lines: Vec<_> = journal
+        .lines()
+        .filter(|line| !line.contains(" ssh@"))
+        .collect();
+    let last_lines = &lines[lines.len().saturating_sub(JOURNAL_LINES)..];
+    eprintln!("── journal of {}\n{}", host.name, last_lines.join("\n"));
+
+    if let Some(directory) = &arguments.journals {
+        let path = directory.join(format!("{}-{}.log", arguments.pages[0], host.name));
+        fs::create_dir_all(directory)?;
+        fs::write(&path, journal)?;
+        eprintln!("all of it is in {}", path.display());
+    }
+    Ok(())
 }
 
 fn set_up(host: &Host, name: &str) -> Result<()> {

@@ -156,16 +156,10 @@ impl Host {
         Ok(shell)
     }
 
-    /// Returns the last lines that the members and their units have logged.
+    /// Returns what systemd and all units have logged.
     pub(crate) fn journal(&self) -> Result<String> {
         let mut command = self.command()?;
-        command.args([
-            "journalctl",
-            "--quiet",
-            "--lines=15",
-            "--unit=metastore*",
-            "--unit=etcd*",
-        ]);
+        command.args(["journalctl", "--quiet", "--all"]);
         Ok(String::from_utf8_lossy(&command.output()?.stdout).into_owned())
     }
 }

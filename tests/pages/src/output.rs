@@ -2,6 +2,21 @@
 
 use crate::tokens::{self, HostNames, Token};
 
+/// A command prints these lines only if it takes more than two seconds, as on a busy machine. They
+/// are the arguments of `ProgressPrinter::report` in `server/src/command`.
+const PROGRESS_LINES: [&str; 10] = [
+    "verifying …",
+    "read 1 B of 1 B",
+    "read changes up to 1",
+    "restored 1 revisions",
+    "restored 1 revisions, … of …",
+    "restored changes up to 1",
+    "removing compacted revisions",
+    "checking the keys of the past",
+    "compared 1 keys",
+    "1 live keys are left to check",
+];
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Expected {
     pub(crate) lines: Vec<String>,
@@ -23,7 +38,11 @@ impl Expected {
             .map(|line| split(line))
             .filter(has_text)
             .collect();
-        let actual: Vec<Line> = output.lines().map(split).filter(has_text).collect();
+        let mut actual: Vec<Line> = output.lines().map(split).filter(has_text).collect();
+        let progress = PROGRESS_LINES.map(split);
+        actual.retain(|line| {
+            expected.contains(line) || !progress.iter().any(|it| is_same_line(it, line))
+        });
 
         let is_equal = if self.is_unordered {
             let (gaps, lines): (Vec<_>, Vec<_>) = expected.iter().partition(|line| is_gap(line));

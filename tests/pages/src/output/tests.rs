@@ -53,6 +53,16 @@ fn no_line_may_be_missing_added_or_moved() {
 }
 
 #[test]
+fn lines_of_progress_count_only_if_the_page_shows_them() {
+    assert!(accepts(
+        &expect("a\nb"),
+        "read 2 MB of 1 GB\na\ncompared 2 keys\nb"
+    ));
+    assert!(accepts(&expect("compared 2 keys"), "compared 2 keys"));
+    assert!(!accepts(&expect("compared 2 keys"), ""));
+}
+
+#[test]
 fn an_ellipsis_stands_for_text_in_one_line() {
     let expected = expect("saved … to a");
     assert!(accepts(&expected, "saved it to b and to a"));
