@@ -225,6 +225,11 @@ has_archived() {
 
 time_before_mistake() { cat time-before-mistake; }
 
+# Prints a value for `newest` that passes over the backup which the page has taken by hand.
+newest_scheduled_backup() {
+  echo "{ clusterName: orders, before: \"$(date --date "$(time_before_mistake)" +%FT%TZ)\" }"
+}
+
 # expect_the_backup [CLUSTER]: the cluster has the data from before `make_a_mistake`.
 expect_the_backup() {
   connect "$@"

@@ -57,7 +57,8 @@ run_page() {
 
 add_zones() {
   local worker images
-  mapfile -t images < <(ctr_images ls --quiet | grep '^docker.io/.*/\(metastore-operator\|versitygw\):')
+  # worker.sh copies only the image of the members.
+  mapfile -t images < <(ctr_images ls --quiet | grep -E '/(metastore-operator|versitygw):')
   for worker in "${workers[@]}"; do
     "$here/worker.sh" add "$worker" pages "zone-${worker#worker-}"
     ctr_images export - "${images[@]}" |
