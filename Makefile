@@ -36,6 +36,11 @@ crds:
 manifests:
 	@scripts/manifests.sh
 
+## commands: generate docs/*/commands.md from the help of metastore and of the kubectl plugin
+commands:
+	@UPDATE_EXPECT=1 scripts/test-units.sh kubectl-metastore the_help_is_unchanged
+	@UPDATE_EXPECT=1 scripts/test-units.sh metastore --test commands_page
+
 ## site: build the manual in both languages as a searchable site, in target/site
 site:
 	@scripts/site/build.sh
@@ -131,9 +136,9 @@ cluster-privileged:
 	@$(CONFORMANCE_ROCKSDB) $(DNS_CASES)
 	@scripts/test-units.sh metastore --test flags memory_is_locked_with_the_flag
 
-## pages: run the commands in the getting started guide and the operations pages
+## pages: run the commands of the manual on hosts with systemd, and compare their output; ARGS selects pages
 pages:
-	@scripts/test-pages.sh
+	@scripts/test-pages.sh $(ARGS)
 
 ## e2e: start a real Kubernetes that stores its objects in a member, and test the operator's main features on it
 e2e:
@@ -201,6 +206,10 @@ e2e-self-hosted:
 
 ## circle: an alias of e2e-self-hosted
 circle: e2e-self-hosted
+
+## site-layout: check in Chromium that each page of the site is readable at 400 and 1,280 pixels; ARGS selects pages, SCREENSHOTS=<directory> saves pictures
+site-layout:
+	@tests/site/run.sh $(ARGS)
 
 ## arm64: run the tests of the engine and the raft log for arm64, in qemu
 arm64:
