@@ -31,8 +31,11 @@ impl FollowerCheck {
     /// check.
     pub(super) fn check(&mut self, replica: &Replica, elapsed: Duration) {
         let state = &replica.shared.replication;
+        // The log records its commit index lazily, so after a restart the state can be ahead of
+        // that index. It stays so until the next write.
+        let committed_in_log = replica.log.committed().next_index();
         let position = Position {
-            committed: replica.log.committed().next_index(),
+            committed: committed_in_log.max(replica.shared.applied()),
             arrivals: report::arrivals(replica),
         };
 

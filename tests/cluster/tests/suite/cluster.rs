@@ -66,6 +66,28 @@ async fn soak_timing_of_writes_while_members_are_restarted() -> Result<()> {
     Ok(())
 }
 
+/// A member that stops just after a write has applied it, but its log does not record the commit.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_restarts_after_the_last_write_keeps_serving() -> Result<()> {
+    // A follower that lacks committed entries reports no leader after ten seconds.
+    const IDLE_TIME: Duration = Duration::from_secs(13);
+
+    let mut cluster = Cluster::start(&Spec::new(ROCKSDB, 3)).await?;
+    let follower = (cluster.leader().await? + 1) % 3;
+    let member = cluster.member(follower);
+    let url = member.client_url().to_owned();
+    write(&url, "key", "value").await?;
+    member.stop().await?;
+    member.start().await?;
+
+    let warning = "heartbeats of the leader arrive, but its entries do not";
+    let logged = member.process()?.wait_for_text(warning, IDLE_TIME).await;
+    ensure!(logged.is_err(), "the member has logged {logged:?}");
+    let value = retry("a read", WAIT, async || read(&url, "key").await).await?;
+    ensure!(value == "value", "{value}");
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_start_in_any_order_and_keep_their_data() -> Result<()> {
     let mut random = seeded_random();
