@@ -30,7 +30,7 @@ add_page() {
   path="$("${links[@]}" -v only_path=1)"
   [ ! -e "$book/src/$path" ] || die "$1 and another page would both be $path in the site"
   mkdir -p "$(dirname "$book/src/$path")"
-  "${links[@]}" "$1" | awk -f "$here/tables.awk" -v name="$(basename "$path" .md)" >"$book/src/$path"
+  "${links[@]}" "$1" | awk -f "$here/tables.awk" -v page="$1" >"$book/src/$path"
   [ "$is_searched" = true ] || echo "search.chapter.\"$path\".enable = false" >>"$book/book.toml"
   echo "$2[$(sed -n '1s/^# //p' "$1")]($path)"
 }

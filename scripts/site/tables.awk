@@ -1,5 +1,12 @@
-# Prints a page with each table inside an element that tells style.css the `name` of the page and the titles of the columns. A phone
-# shows these titles in each row, and CSS cannot read them from the table.
+# Prints a page with each table inside an element that tells style.css the kind of the table and the titles of its columns. A phone
+# shows these titles in each row, and CSS cannot read them from the table. `page` is the page's path in the repository.
+
+# Returns "names" for a table of fields, metrics or flags with their descriptions, and otherwise "grid".
+function kind(header) {
+  if (page ~ /\/(commands|metrics|reference)\.md$/) return "names"
+  if (header ~ /^\| (metric \| labels|指标 \| 标签|flag \| default|参数 \| 默认值) \| (meaning|含义) \|/) return "names"
+  return "grid"
+}
 
 function open_table(header,    count, titles, i, style) {
   # A title is plain text in an attribute: no link targets, no markup and no quotes.
@@ -9,7 +16,7 @@ function open_table(header,    count, titles, i, style) {
     if (titles[i] != "") style = style sprintf("--column-%d: '%s: ';", i - 1, titles[i])
   }
   indentation = substr(header, 1, index(header, "|") - 1)
-  printf "%s<div class=\"table page-%s\" style=\"%s\">\n\n", indentation, name, style
+  printf "%s<div class=\"table %s\" style=\"%s\">\n\n", indentation, kind(header), style
 }
 
 function close_table() { printf "\n%s</div>\n\n", indentation }
