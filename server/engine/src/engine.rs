@@ -10,7 +10,7 @@ use std::ops::ControlFlow;
 use std::str::FromStr;
 use std::time::Duration;
 
-use crate::{Batch, Error, Keyspace};
+use crate::{Batch, Error, Keyspace, Locality};
 
 /// The implementation of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -74,7 +74,12 @@ pub trait ReadRows {
 
     /// Returns the values of `keys`, in their order, all from the same point in time. `keys` must
     /// be in ascending order.
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error>;
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error>;
 
     /// Visits the rows with `from <= key < to` in ascending order until `visit` breaks, all from
     /// the same point in time. If `to` is None, there is no upper bound. No lock is held while

@@ -13,6 +13,7 @@ mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod keyspace;
+mod locality;
 mod memory;
 pub mod offline;
 #[cfg(feature = "rocksdb")]
@@ -29,6 +30,7 @@ pub use engine::{
 };
 pub use error::Error;
 pub use keyspace::Keyspace;
+pub use locality::Locality;
 
 /// Opens the engine in `directory` and creates the directory if it does not exist.
 ///

@@ -18,7 +18,8 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::directory::{self, Directory};
 use crate::{
-    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, ReadRows, ReclaimProgress, RowVisitor,
+    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, Locality, ReadRows, ReclaimProgress,
+    RowVisitor,
 };
 pub(crate) use dump::salvage;
 use keyspaces::Keyspaces;
@@ -98,8 +99,13 @@ impl ReadRows for MemoryEngine {
         self.spaces.read().get(space, key)
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        self.snapshot_spaces().get_many(space, keys)
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
+        self.snapshot_spaces().get_many(space, keys, locality)
     }
 
     fn scan(

@@ -35,8 +35,8 @@ use rocksdb::{
 use crate::batch::Operation;
 use crate::directory::{self, Directory};
 use crate::{
-    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, Options, ReadRows, ReclaimProgress,
-    RowVisitor, StoredRecords,
+    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, Locality, Options, ReadRows,
+    ReclaimProgress, RowVisitor, StoredRecords,
 };
 use database::{
     CURRENT, DB_SUBDIRECTORY, Database, column_family, column_family_name, flush, storage_error,
@@ -209,8 +209,13 @@ impl ReadRows for RocksEngine {
         self.reader().get(space, key)
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        self.reader().get_many(space, keys)
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
+        self.reader().get_many(space, keys, locality)
     }
 
     fn scan(

@@ -4,7 +4,7 @@
 
 use super::tree::Tree;
 use crate::batch::Operation;
-use crate::{Batch, EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor};
+use crate::{Batch, EngineSnapshot, Error, Keyspace, Locality, ReadRows, RowVisitor};
 
 /// The rows of all keyspaces between two batches. A clone serves as a snapshot.
 #[derive(Clone, Debug, Default)]
@@ -40,7 +40,12 @@ impl ReadRows for Keyspaces {
         Ok(self.tree(space).get(key).map(<[u8]>::to_vec))
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        _locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
         let tree = self.tree(space);
         let value = |key: &&[u8]| tree.get(key).map(<[u8]>::to_vec);
         Ok(keys.iter().map(value).collect())

@@ -15,7 +15,7 @@ use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, IteratorMode, Options};
 use super::database::{CURRENT, DB_SUBDIRECTORY, column_family_name, storage_error};
 use super::read::RocksReader;
 use crate::directory::{has_only_whole_transactions, names};
-use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor, SalvagedRows};
+use crate::{EngineSnapshot, Error, Keyspace, Locality, ReadRows, RowVisitor, SalvagedRows};
 
 /// The smallest limit for open files that RocksDB accepts. It also limits the number of tables that
 /// RocksDB opens before they are read.
@@ -179,8 +179,13 @@ impl ReadRows for OfflineRows {
         self.reader().get(space, key)
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        self.reader().get_many(space, keys)
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
+        self.reader().get_many(space, keys, locality)
     }
 
     fn scan(

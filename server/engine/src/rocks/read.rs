@@ -13,7 +13,8 @@ use self_cell::self_cell;
 
 use super::database::{Database, column_family, column_family_name, storage_error};
 use super::scrub;
-use crate::{EngineSnapshot, Error, Keyspace, ReadRows, RowVisitor};
+use crate::locality::Attempt;
+use crate::{EngineSnapshot, Error, Keyspace, Locality, ReadRows, RowVisitor};
 
 /// `get_adjacent` counts its seeks in groups of this many keys. It gives up when more than a
 /// quarter of a group have needed a seek.
@@ -58,10 +59,11 @@ impl RocksReader<'_> {
         space: Keyspace,
         keys: &[&[u8]],
         values: &mut Vec<Option<Vec<u8>>>,
-    ) -> Result<(), Error> {
+    ) -> Result<Attempt, Error> {
         let mut rows = self
             .db
             .raw_iterator_cf_opt(column_family(self.db, space), self.options());
+        let mut attempt = Attempt::default();
         let mut seeks = 0;
         for (number, &key) in keys.iter().enumerate() {
             // A seek is expensive, because it visits each file of level 0.
@@ -84,6 +86,9 @@ impl RocksReader<'_> {
                     .map_err(|error| self.read_error(space, keys[0], error))?;
                 rows.seek(key);
                 seeks += 1;
+                attempt.seeks += 1;
+            } else {
+                attempt.adjacent += 1;
             }
 
             let row = rows.item().filter(|(current, _)| *current == key);
@@ -91,7 +96,8 @@ impl RocksReader<'_> {
         }
 
         rows.status()
-            .map_err(|error| self.read_error(space, keys[0], error))
+            .map_err(|error| self.read_error(space, keys[0], error))?;
+        Ok(attempt)
     }
 
     /// Makes RocksDB open up to `max_tables` SST files of the keyspace `Record`, by reading the
@@ -131,10 +137,15 @@ impl ReadRows for RocksReader<'_> {
         Ok(value.map(|value| value.to_vec()))
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
         let mut values = Vec::with_capacity(keys.len());
-        if keys.len() >= ADJACENCY_CHECK_INTERVAL {
-            self.get_adjacent(space, keys, &mut values)?;
+        if keys.len() >= ADJACENCY_CHECK_INTERVAL && locality.start_batch() {
+            locality.record(self.get_adjacent(space, keys, &mut values)?);
         }
 
         let remaining = keys[values.len()..].iter().copied();
@@ -205,8 +216,13 @@ impl ReadRows for Arc<RocksSnapshot> {
         self.reader().get(space, key)
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
-        self.reader().get_many(space, keys)
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
+        self.reader().get_many(space, keys, locality)
     }
 
     fn scan(

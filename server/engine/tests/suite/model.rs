@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use metastore_engine::{Batch, Engine, Keyspace, Kind, ReadRows};
+use metastore_engine::{Batch, Engine, Keyspace, Kind, Locality, ReadRows};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
@@ -140,7 +140,9 @@ fn check<R: ReadRows + ?Sized>(read: &R, maps: &Maps) {
         let expected: Vec<_> = maps[space as usize].clone().into_iter().collect();
         assert!(all(read, space) == expected, "{space:?} differs");
         let keys: Vec<&[u8]> = expected.iter().map(|row| &row.0[..]).collect();
-        let values = read.get_many(space, &keys).unwrap();
+        let values = read
+            .get_many(space, &keys, &mut Locality::default())
+            .unwrap();
         assert!(
             values
                 .iter()

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use metastore_engine::{Keyspace, Kind};
+use metastore_engine::{Keyspace, Kind, Locality, ReadRows};
 
 use super::support::{all, create_engine, number, pseudorandom_bytes, revision, scan, write};
 
@@ -88,24 +88,29 @@ pub(crate) fn get_many_keeps_the_order_of_the_keys(kind: Kind) {
     rows(0, 1000);
     engine.flush().unwrap();
     rows(1000, 2000);
-    let keys: Vec<[u8; 12]> = (0..2000).map(|main| revision(main, 0)).collect();
-    let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-    let check = |values: Vec<Option<Vec<u8>>>| {
-        assert_eq!(values.len(), 2000);
-        for (main, value) in (0u64..).zip(values) {
-            assert_eq!(value.is_some(), main % 3 != 0);
-            assert!(value.is_none_or(|value| value == main.to_le_bytes()));
+
+    // The keys are adjacent, far apart, and adjacent again. Each batch is read in the way that the
+    // earlier ones suggest.
+    let snapshot = engine.snapshot().unwrap();
+    let readers: [&dyn ReadRows; 2] = [&*engine, &*snapshot];
+    for reader in readers {
+        let mut locality = Locality::default();
+        for distance in [1, 50, 1, 1, 1, 2000] {
+            let mains: Vec<u64> = (0..2000).step_by(distance).collect();
+            let keys: Vec<[u8; 12]> = mains.iter().map(|main| revision(*main, 0)).collect();
+            let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
+
+            let values = reader.get_many(Keyspace::Record, &keys, &mut locality);
+
+            let value_of =
+                |main: &u64| (!main.is_multiple_of(3)).then(|| main.to_le_bytes().to_vec());
+            let expected: Vec<_> = mains.iter().map(value_of).collect();
+            assert_eq!(values.unwrap(), expected, "at a distance of {distance}");
         }
-    };
-    check(engine.get_many(Keyspace::Record, &keys).unwrap());
-    check(
-        engine
-            .snapshot()
-            .unwrap()
-            .get_many(Keyspace::Record, &keys)
-            .unwrap(),
-    );
-    assert!(engine.get_many(Keyspace::Record, &[]).unwrap().is_empty());
+
+        let values = reader.get_many(Keyspace::Record, &[], &mut locality);
+        assert!(values.unwrap().is_empty());
+    }
 }
 
 pub(crate) fn snapshots_are_unaffected_by_writes_flushes_and_reclaims(kind: Kind) {

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 use std::ops::{Bound, ControlFlow};
 
-use metastore_engine::{Batch, EngineSnapshot, Error, Keyspace, Operation, ReadRows, RowVisitor};
+use metastore_engine::{
+    Batch, EngineSnapshot, Error, Keyspace, Locality, Operation, ReadRows, RowVisitor,
+};
 
 use super::rows::encode_changes;
 use crate::shared::StoreInner;
@@ -62,7 +64,12 @@ impl ReadRows for Overlay {
         }
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        _locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
         keys.iter().map(|key| self.get(space, key)).collect()
     }
 

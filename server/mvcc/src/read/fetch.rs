@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use metastore_engine::Keyspace;
+use metastore_engine::{Keyspace, Locality};
 
 use crate::event::{Event, EventKind, PrevKv};
 use crate::revision::{REVISION_KEY_BYTES, Revision};
@@ -52,6 +52,16 @@ impl StoreInner {
     /// Returns the key-values that were written at some revisions, in the same order. An element is
     /// `None` if its revision does not exist or is a deletion.
     pub(crate) fn fetch(&self, revisions: &[Revision]) -> Result<Vec<Option<Fetched>>, Error> {
+        self.fetch_batch(revisions, &mut Locality::default())
+    }
+
+    /// Does the same as [`Self::fetch`], for one of several batches of a request. All of them share
+    /// `locality`.
+    pub(crate) fn fetch_batch(
+        &self,
+        revisions: &[Revision],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Fetched>>, Error> {
         let mut values: Vec<Option<Fetched>> = vec![None; revisions.len()];
         // `missing` gets the positions of the revisions that are older than the recent events, and
         // so must be read from the engine.
@@ -78,7 +88,7 @@ impl StoreInner {
         let keys: Vec<[u8; REVISION_KEY_BYTES]> =
             missing.iter().map(|at| revisions[*at].to_key()).collect();
         let keys: Vec<&[u8]> = keys.iter().map(|key| &key[..]).collect();
-        let stored = self.engine.get_many(Keyspace::Record, &keys)?;
+        let stored = self.engine.get_many(Keyspace::Record, &keys, locality)?;
 
         for (at, stored) in missing.into_iter().zip(stored) {
             values[at] = stored

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use metastore_engine::Locality;
 use metastore_proto::KeyRange;
 
 use crate::read::count::count_from_index;
@@ -175,6 +176,7 @@ pub(crate) struct RangeResultBuilder<'q> {
     pub(crate) kv_count: usize,
     pub(crate) more: bool,
     missing_values: Vec<MissingValue>,
+    pub(crate) locality: Locality,
     /// Reusable buffers for one encoded key-value and for one key.
     scratch: Vec<u8>,
     key: Vec<u8>,
@@ -204,6 +206,7 @@ impl<'q> RangeResultBuilder<'q> {
             kv_count: 0,
             more: false,
             missing_values: Vec::new(),
+            locality: Locality::default(),
             scratch: Vec::new(),
             key: Vec::new(),
         }
@@ -300,7 +303,7 @@ impl<'q> RangeResultBuilder<'q> {
             .iter()
             .map(|missing_value| missing_value.revision)
             .collect();
-        let fetched = shared.fetch(&revisions)?;
+        let fetched = shared.fetch_batch(&revisions, &mut self.locality)?;
 
         // The output is cut at the first missing value, and then joined again with each value in
         // its place.

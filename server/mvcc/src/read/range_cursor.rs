@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use metastore_engine::Keyspace;
+use metastore_engine::{Keyspace, Locality};
 use metastore_proto::KeyRange;
 use parking_lot::Mutex;
 
@@ -39,6 +39,7 @@ pub struct RangeCursor {
     sent_bytes: u64,
     /// The key at which the scan of the index continues.
     resume: Option<Vec<u8>>,
+    locality: Locality,
     /// A result that had to be read at once, until its last part is returned.
     whole: Option<RangeResult>,
 }
@@ -74,6 +75,7 @@ impl RangeCursor {
             sent: 0,
             sent_bytes: 0,
             resume: None,
+            locality: Locality::default(),
             whole: None,
         })
     }
@@ -179,6 +181,7 @@ impl RangeCursor {
     /// Reads the next part from the index. Also returns whether it is the last one.
     fn read_index(&mut self, pin: Pin, byte_budget: usize) -> Result<(RangeResult, bool), Error> {
         let mut builder = RangeResultBuilder::after(&self.open.query, TAG_RANGE_KVS, self.sent);
+        builder.locality = self.locality;
         let mut scan = self.scan(pin, byte_budget);
         // After the limit is reached, one more step determines whether there are more keys.
         while !scan.is_done() && (builder.out.len() < byte_budget || builder.is_full()) {
@@ -196,6 +199,7 @@ impl RangeCursor {
         };
         let is_last = scan.is_done();
         self.resume = scan.suspend();
+        self.locality = builder.locality;
         Ok((part, is_last))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metastore_engine::{
-    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, ReadRows, ReclaimProgress,
+    Batch, Engine, EngineSnapshot, Error, Keyspace, Kind, Locality, ReadRows, ReclaimProgress,
 };
 use parking_lot::Mutex;
 
@@ -93,9 +93,14 @@ impl ReadRows for Recording {
         self.engine.get(space, key)
     }
 
-    fn get_many(&self, space: Keyspace, keys: &[&[u8]]) -> Result<Vec<Option<Vec<u8>>>, Error> {
+    fn get_many(
+        &self,
+        space: Keyspace,
+        keys: &[&[u8]],
+        locality: &mut Locality,
+    ) -> Result<Vec<Option<Vec<u8>>>, Error> {
         assert!(keys.is_sorted(), "keys ascend");
-        self.engine.get_many(space, keys)
+        self.engine.get_many(space, keys, locality)
     }
 
     fn scan(
