@@ -83,6 +83,23 @@ fn entries_larger_than_a_page_go_on_in_the_next() {
 }
 
 #[test]
+fn padding_takes_little_of_a_file() {
+    for value_bytes in [700, 1_400, 2_100, 3_000, 4_100, 6_000, 8_200, 17_000] {
+        let content = Content::from([(b"key".to_vec(), numbered(200, value_bytes))]);
+        let file = written(&content);
+
+        // The other parts of the file have less than ten pages.
+        let limit = 200 * value_bytes * 6 / 5 + 10 * PAGE_BYTES;
+        let bytes = file.metadata().expect("there").len();
+        assert!(
+            bytes <= limit as u64,
+            "{bytes} with values of {value_bytes}"
+        );
+        assert_eq!(read(file).expect("readable"), content);
+    }
+}
+
+#[test]
 fn writing_twice_gives_the_same_header() {
     let content = Content::from([(b"key".to_vec(), numbered(5_000, 50))]);
     let (_, header) = fill(std::io::sink(), &content).expect("counted");

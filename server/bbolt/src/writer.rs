@@ -14,6 +14,12 @@ use crate::page::{
 const FREELIST: u64 = 2;
 /// The minimum number of keys in a branch that bbolt accepts.
 const MIN_BRANCH_KEYS: usize = 2;
+/// A leaf is padded to whole pages. While the padding would be more than its size divided by this
+/// number, it takes further entries and pages. Otherwise values of 2.1 or 4.1 kB, as Kubernetes has
+/// them, would need twice their size.
+const PADDING_SHARE: usize = 8;
+/// The size up to which a leaf grows to save padding.
+const MAX_PACKED_LEAF_BYTES: usize = 16 * PAGE_BYTES;
 
 /// Writes all pages of a file except the two meta pages at its beginning. The content of the meta
 /// pages is known only after all other pages are written, so [`Writer::finish`] returns it as a
@@ -247,10 +253,21 @@ impl<'w, W: Write> BucketWriter<'w, W> {
 }
 
 impl Leaf {
-    fn has_room(&self, bytes: usize) -> bool {
-        let count = self.elements.len() + 1;
-        let page_bytes = HEADER_BYTES + count * ELEMENT_BYTES + self.data.len() + bytes;
-        self.elements.is_empty() || page_bytes <= PAGE_BYTES
+    /// Returns the size of the leaf without its padding.
+    fn bytes(&self) -> usize {
+        HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len()
+    }
+
+    /// Returns whether the next entry, whose key and value have `entry_bytes`, belongs in this leaf.
+    fn has_room(&self, entry_bytes: usize) -> bool {
+        let padded = self.bytes().next_multiple_of(PAGE_BYTES);
+        let with_entry = self.bytes() + ELEMENT_BYTES + entry_bytes;
+        if self.elements.is_empty() || with_entry <= padded {
+            return true;
+        }
+
+        let padding = padded - self.bytes();
+        padding > padded / PADDING_SHARE && with_entry <= MAX_PACKED_LEAF_BYTES
     }
 
     fn push(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
@@ -269,8 +286,7 @@ impl Leaf {
     /// Writes the page, clears the buffer, and returns the page's number.
     fn write<W: Write>(&mut self, pages: &mut PageWriter<W>) -> io::Result<u64> {
         let count = self.elements.len();
-        let bytes = HEADER_BYTES + count * ELEMENT_BYTES + self.data.len();
-        pages.begin(kind::LEAF, count, bytes);
+        pages.begin(kind::LEAF, count, self.bytes());
 
         // Each element stores the position of its key, relative to the start of that element.
         let mut position = count * ELEMENT_BYTES;

@@ -2,7 +2,7 @@
 //! for backups. The input is an mvcc [`Snapshot`], an immutable view of the engine.
 //!
 //! The first pages of the file describe where the others are, so the data is read twice: first to
-//! count the pages, then to write them. This needs no temporary file, and memory for only one page.
+//! count the pages, then to write them. This needs no temporary file, and memory for only one leaf.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
