@@ -12,7 +12,8 @@ for number in "$KEYS" "$VALUE_BYTES"; do
   [[ "$number" =~ ^[1-9][0-9]*$ ]] || die "KEYS and VALUE_BYTES must be positive integers, not $number"
 done
 
-# The restore needs twice the size of the snapshot, whose pages of 4 KiB contain only whole entries. The raft log needs up to 3 GB.
+# The restore needs twice the size of the snapshot, which is at most that of pages of 4 KiB with only whole entries. The raft log needs
+# up to 3 GB.
 entry="$((VALUE_BYTES + 110))"
 pages="$(((entry + 4095) / 4096))"
 needed="$((2 * KEYS * pages * 4096 / (pages * 4096 / entry) / 10 ** 9 + 3))"
