@@ -3,7 +3,8 @@
 METASTORE_CACHE="${METASTORE_CACHE:-${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/metastore}"
 export METASTORE_CACHE
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-$METASTORE_CACHE/target}"
-root="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
+# Links are resolved, because tests call scripts through the link that select-checkout.sh points at this directory.
+root="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)"
 # The pages are UTF-8. Debian always has this locale.
 export LC_ALL=C.UTF-8
 

@@ -203,6 +203,9 @@ case="a known checkout that has received the content of the previous one"; build
 select_checkout first
 expect modified "$(modified)" "b c.rs d.rs"
 
+case="a script that is called through the link"; build; select_checkout target/checkout
+expect link "$(readlink "$link")" "$scratch/first"; expect modified "$(modified)" ""
+
 # soak VARIABLE=VALUE...: runs a list of four tests, of which b fails and c can be interrupted; sets $code, $calls and $rows.
 soak() {
   code=0
