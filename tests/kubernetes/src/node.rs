@@ -29,14 +29,27 @@ impl Drop for PausedKubelet {
     }
 }
 
-/// Kills the API server, starts it again after this time, and waits until it is ready.
+/// Kills the API server, starts it again after this time, and waits until it is ready. Then it
+/// restarts the daemons that a pod needs to get ready and to be found. Left alone, they can work
+/// with outdated objects for minutes, because their watches return after random delays.
 pub fn interrupt_api_server(duration: Duration) -> Result<()> {
     lab("daemon.sh", &["kill", "kube-apiserver"])?;
     sleep(duration);
     lab("daemon.sh", &["start", "kube-apiserver"])?;
     wait_until("a ready API server", SHORT_TIMEOUT, || {
         Ok(kubectl(&["get", "--raw=/readyz"]).ok().map(drop))
-    })
+    })?;
+
+    for daemon in [
+        "kube-controller-manager",
+        "kube-scheduler",
+        "coredns",
+        "kubelet",
+    ] {
+        lab("daemon.sh", &["kill", daemon])?;
+        lab("daemon.sh", &["start", daemon])?;
+    }
+    Ok(())
 }
 
 /// A network partition between two pods. It ends when this is dropped.

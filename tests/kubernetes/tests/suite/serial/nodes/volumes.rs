@@ -177,9 +177,7 @@ fn the_delay_counts_neither_a_power_cut_nor_an_earlier_problem() -> Result<()> {
 #[test]
 #[ignore = "needs the lab's API server"]
 fn an_outage_of_the_api_server_reverts_no_change() -> Result<()> {
-    // After an outage, the kubelet waits up to a minute before it watches again, and as long again
-    // before it lists the pods. Until then the pod cannot get ready, so the deadline is longer.
-    const DEADLINE: Duration = Duration::from_secs(150);
+    const DEADLINE: Duration = Duration::from_secs(60);
     let rollout = json!({ "progressDeadlineSeconds": DEADLINE.as_secs() });
     let cluster = Cluster::start("unseen", json!({ "rollout": rollout }))?;
     let changed_pods = || kubectl(&["get", "pods", "--selector=outage=yes", "--output=name"]);
