@@ -86,7 +86,7 @@ build() {
 
   # Binaries that only a few cases need, and that take minutes to build.
   extras=()
-  if is_selected in_a_bucket; then extras+=(versitygw); fi
+  if is_selected in_a_bucket || is_selected serial::pages::; then extras+=(versitygw); fi
   if [ -z "$external" ] && is_selected cert_manager::; then extras+=(cert-manager); fi
   if [ -z "$external" ] && is_selected gitops::flux_; then extras+=(flux); fi
   if [ -z "$external" ] && is_selected serial::kubeadm::; then extras+=(kubeadm); fi
