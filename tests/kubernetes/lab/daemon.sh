@@ -6,8 +6,10 @@ set -euo pipefail
 [ $# -eq 2 ] || die "usage: daemon.sh kill|pause|continue|start NAME"
 name="$2"
 send() { in_node kill "-$1" "$(cat "$LAB/run/$name.pid")"; }
+has_ended() { ! send 0; }
 case "$1" in
-  kill) send KILL ;;
+  # Until the process has ended, its successor could not open the same ports.
+  kill) send KILL; wait_for "the end of $name" has_ended ;;
   pause) send STOP ;;
   continue) send CONT ;;
   start) mapfile -d '' -t command <"$LAB/run/$name.command" && start "$name" "${command[@]}" ;;
