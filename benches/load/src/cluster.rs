@@ -1,13 +1,15 @@
 //! A cluster under load: real processes on loopback, one target at a time.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use metastore_harness::requests::{self, RangeExt};
 use metastore_harness::{
-    self as harness, Engine, Exit, Identity, Member, Metrics, Spec, TlsClientOptions,
+    self as harness, Clients, Engine, Exit, Identity, Member, Metrics, Spec, TlsClientOptions,
 };
-use metastore_proto::etcdserverpb::PutRequest;
+use metastore_proto::etcdserverpb::{MemberAddRequest, PutRequest};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
@@ -51,8 +53,10 @@ pub(crate) struct Binaries {
 /// How the members of a cluster are started.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Setup {
-    /// Whether clients and members connect with mutual TLS. The client of this binary cannot.
+    /// Whether clients and members connect with mutual TLS. [`Cluster::leader_clients`] can, but the
+    /// functions of this binary that take a URL cannot.
     pub(crate) has_tls: bool,
+    pub(crate) quota_bytes: u64,
     /// Additional flags of MetaStore.
     pub(crate) metastore_flags: &'static [&'static str],
     /// Whether MetaStore serves clients with one thread. Otherwise the task of a connection moves between threads, and no
@@ -65,6 +69,7 @@ pub(crate) struct Setup {
 impl Setup {
     pub(crate) const PLAIN: Self = Self {
         has_tls: false,
+        quota_bytes: 8 << 30,
         metastore_flags: &[],
         has_one_worker: false,
         has_own_disk: false,
@@ -75,11 +80,11 @@ impl Setup {
     };
 }
 
-const FLAGS: [&str; 2] = ["--quota-backend-bytes=8589934592", "--log-level=warn"];
 const OWN_DISK_MIB: u64 = 3 << 10;
-const START_TIMEOUT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A running cluster with its data. Its methods block, so they must not be called in a task.
 pub(crate) struct Cluster {
@@ -87,6 +92,9 @@ pub(crate) struct Cluster {
     /// Must be dropped after the members.
     disk: Option<SmallDisk>,
     runtime: Handle,
+    target: Target,
+    /// The binary that the members run.
+    binary: PathBuf,
     /// The certificate of all clients, if the cluster uses TLS.
     client: Option<Identity>,
     /// For the report, without names, addresses and directories.
@@ -108,12 +116,14 @@ impl Cluster {
             Target::MetaStore => &binaries.metastore,
             Target::Earlier => binaries.earlier.as_ref().context("--earlier is missing")?,
         };
+        let quota = format!("--quota-backend-bytes={}", setup.quota_bytes);
+        let common_flags = [quota.as_str(), "--log-level=warn"];
         let (kind, flags) = match target {
-            Target::Etcd => (harness::Target::Etcd, FLAGS.to_vec()),
+            Target::Etcd => (harness::Target::Etcd, common_flags.to_vec()),
             Target::MetaStore | Target::Earlier => (
                 harness::Target::MetaStore(Engine::RocksDb),
                 [
-                    &FLAGS[..],
+                    &common_flags[..],
                     &["--storage-engine=rocksdb"],
                     setup.metastore_flags,
                 ]
@@ -140,6 +150,8 @@ impl Cluster {
             cluster,
             disk,
             runtime,
+            target,
+            binary: binary.clone(),
             command_line: format!("{} {}", target.name(), flags.join(" ")),
         })
     }
@@ -208,6 +220,74 @@ impl Cluster {
     /// Starts a stopped member without waiting until it is ready.
     pub(crate) fn launch(&mut self, index: usize) -> Result<()> {
         self.cluster.member(index).launch()
+    }
+
+    /// Announces one more member as a learner, without starting it. Returns its index.
+    pub(crate) fn add_learner(&mut self) -> Result<usize> {
+        let peers: Vec<usize> = (0..self.size()).collect();
+        let index = self.cluster.prepare_member()?;
+        self.cluster.set_initial_cluster(index, &peers);
+        let learner = self.cluster.member(index);
+        learner.set_binary(Some(self.binary.clone()));
+
+        let request = MemberAddRequest {
+            peer_urls: vec![learner.peer_url().to_owned()],
+            is_learner: true,
+        };
+        self.runtime.block_on(async {
+            let mut clients = self.cluster.clients(0).await?;
+            clients.cluster.member_add(request).await?;
+            Ok(index)
+        })
+    }
+
+    /// Waits until a member serves the revision that the first member has now.
+    pub(crate) fn wait_for_data(&self, index: usize) -> Result<()> {
+        let revision_of = async |index| {
+            let mut clients = self.cluster.clients(index).await?;
+            let request = requests::get("any").with_serializable();
+            let header = clients.kv.range(request).await?.into_inner().header;
+            anyhow::Ok(header.context("no header")?.revision)
+        };
+        let polling = async {
+            let newest = revision_of(0).await?;
+            while !revision_of(index).await.is_ok_and(|own| own >= newest) {
+                sleep(POLL_INTERVAL).await;
+            }
+            Ok(())
+        };
+        let result = self
+            .runtime
+            .block_on(async { timeout(CATCH_UP_TIMEOUT, polling).await });
+        result.context("a member has not caught up in time")?
+    }
+
+    /// Creates a data directory from a snapshot file. For etcd this runs the `etcdutl` beside it.
+    pub(crate) fn restore(&self, snapshot: &Path, data_dir: &Path) -> Result<()> {
+        let tool = match self.target {
+            Target::Etcd => self.binary.with_file_name("etcdutl"),
+            Target::MetaStore | Target::Earlier => self.binary.clone(),
+        };
+        let output = Command::new(&tool)
+            .args(["snapshot", "restore", "--data-dir"])
+            .args([data_dir, snapshot])
+            .output()
+            .with_context(|| format!("run {}", tool.display()))?;
+
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "the restore failed: {errors}");
+        Ok(())
+    }
+
+    /// Returns a directory on the disk of the members, which is deleted with the cluster.
+    pub(crate) fn directory(&self) -> &Path {
+        self.cluster.directory()
+    }
+
+    /// Connects to the leader, with TLS if the cluster uses it.
+    pub(crate) fn leader_clients(&mut self) -> Result<Clients> {
+        let leader = self.runtime.block_on(self.cluster.leader())?;
+        self.runtime.block_on(self.cluster.clients(leader))
     }
 
     /// The number of snapshots that members have sent to each other.
@@ -351,7 +431,7 @@ impl Cluster {
 pub(crate) async fn wait_until_healthy(url: &str) -> Result<()> {
     let polling = async {
         while !is_healthy(url, None).await {
-            sleep(Duration::from_millis(20)).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     let result = timeout(CATCH_UP_TIMEOUT, polling).await;

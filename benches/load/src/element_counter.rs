@@ -6,6 +6,9 @@
 use anyhow::{Result, bail};
 use metastore_proto::PREFIX_BYTES;
 
+/// The number of `WatchResponse.events`.
+pub(crate) const WATCH_EVENTS: u64 = 11;
+
 /// Counts the fields with one number in gRPC messages that arrive in chunks.
 #[derive(Debug)]
 pub(crate) struct Elements {

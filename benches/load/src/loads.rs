@@ -14,8 +14,10 @@ use crate::goal::{Goal, metastore_at_least, metastore_at_most, ratio_at_least, r
 use crate::idle;
 use crate::interference::{during_backup, during_compaction, during_defragment, during_snapshot};
 use crate::large_deletion::{during_deletion, during_lease_end};
+use crate::large_store;
 use crate::many_users::during_user_add;
 use crate::objects::{Objects, update_concurrently};
+use crate::paced;
 use crate::page::{self, Page};
 use crate::process;
 use crate::sample::{Sample, parse};
@@ -27,6 +29,8 @@ pub(crate) struct Load {
     /// The sizes of clusters that the load is for.
     pub(crate) members: RangeInclusive<usize>,
     pub(crate) setup: Setup,
+    /// Whether the load runs only if `--only` selects it, because it needs much time and disk space.
+    pub(crate) is_on_request: bool,
 }
 
 /// The default values of a load.
@@ -36,6 +40,7 @@ const DEFAULT_LOAD: Load = Load {
     goals: &[],
     members: 1..=usize::MAX,
     setup: Setup::PLAIN,
+    is_on_request: false,
 };
 
 const TLS_LOAD: Load = Load {
@@ -148,6 +153,11 @@ pub(crate) const LOADS: &[Load] = &[
         ..DEFAULT_LOAD
     },
     Load {
+        name: "Kubernetes' txn of 3 kB, 200 a second, one watcher, mutual TLS",
+        run: paced::measure,
+        ..TLS_LOAD
+    },
+    Load {
         name: "bytes written by 150 updates a second",
         run: bytes_written::measure,
         goals: &[
@@ -159,6 +169,7 @@ pub(crate) const LOADS: &[Load] = &[
             has_own_disk: true,
             ..Setup::PLAIN
         },
+        ..DEFAULT_LOAD
     },
     Load {
         name: "lease keepalive, 100 clients",
@@ -198,6 +209,23 @@ pub(crate) const LOADS: &[Load] = &[
         ..DEFAULT_LOAD
     },
     Load {
+        name: "300 000 objects of 4 kB (1.2 GB)",
+        run: |bench| large_store::measure(bench, 300_000),
+        goals: large_store::GOALS,
+        ..DEFAULT_LOAD
+    },
+    Load {
+        name: "2 M objects of 4 kB (8 GB)",
+        run: |bench| large_store::measure(bench, 2_000_000),
+        goals: large_store::GOALS,
+        members: 1..=1,
+        setup: Setup {
+            quota_bytes: 32 << 30,
+            ..Setup::PLAIN
+        },
+        is_on_request: true,
+    },
+    Load {
         name: "1 M puts to one key",
         run: one_key,
         goals: &[metastore_at_least("last_to_first", 1.0)],
@@ -231,6 +259,7 @@ pub(crate) const LOADS: &[Load] = &[
             metastore_flags: &["--raft-log-retention-bytes=33554432"],
             ..Setup::PLAIN
         },
+        ..DEFAULT_LOAD
     },
     Load {
         name: "requests while 1 M keys are deleted",
@@ -358,7 +387,8 @@ impl Bench<'_> {
         Ok(sample)
     }
 
-    fn measure<F: Future<Output = Result<Sample>>>(
+    /// Runs a load, and adds the CPU time of the members for each operation to its figures.
+    pub(crate) fn measure<F: Future<Output = Result<Sample>>>(
         &mut self,
         operations: u64,
         load: F,

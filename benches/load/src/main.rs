@@ -18,6 +18,7 @@ mod goal;
 mod idle;
 mod interference;
 mod large_deletion;
+mod large_store;
 mod loads;
 mod longest_wait;
 mod many_users;
@@ -26,6 +27,7 @@ mod many_users;
 mod memory_limit;
 mod neighbours;
 mod objects;
+mod paced;
 mod page;
 mod process;
 mod published;
@@ -130,6 +132,9 @@ fn main() -> Result<()> {
         .filter(|load| is_selected(load.name, &arguments.only))
         .filter(|load| load.members.contains(&arguments.members))
     {
+        if load.is_on_request && arguments.only.is_empty() {
+            continue;
+        }
         if load.setup.has_own_disk && arguments.only.is_empty() && ensure_root().is_err() {
             eprintln!("not measured, because it needs root: {}", load.name);
             continue;

@@ -71,7 +71,7 @@ pub(crate) async fn read(url: &str, time: Duration, page: Page) -> Result<(Sampl
 }
 
 /// Returns the number of keys in the response.
-async fn range(connection: &mut Connection, request: Bytes) -> Result<u64> {
+pub(crate) async fn range(connection: &mut Connection, request: Bytes) -> Result<u64> {
     let mut response = connection.call("KV/Range", request).await?;
     let mut elements = Elements::of(KVS);
     while let Some(bytes) = response.next_chunk().await? {

@@ -11,12 +11,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::{LOAD_TIMEOUT, fill, milliseconds, neighbour};
 use crate::bench::Bench;
 use crate::client::key;
-use crate::element_counter::Elements;
+use crate::element_counter::{Elements, WATCH_EVENTS};
 use crate::raw_grpc::{Connection, Response, encode};
 use crate::sample::Sample;
-
-/// The number of `WatchResponse.events`.
-const EVENTS: u64 = 11;
 
 const RESUMED_WATCHES: u64 = 2_000;
 const REVISIONS_PER_KEY: u64 = 25;
@@ -84,7 +81,7 @@ async fn catch_up(
     let (started, mut watchers) = (Instant::now(), JoinSet::new());
     for (watch, connection) in watches.into_iter().zip(connections.iter().cycle().cloned()) {
         watchers.spawn(async move {
-            let mut events = Elements::of(EVENTS);
+            let mut events = Elements::of(WATCH_EVENTS);
             let reading = async {
                 let mut response = open(connection, watch).await?;
                 while events.count() < events_each {
