@@ -14,6 +14,8 @@ use tonic::Streaming;
 const KEYS: u64 = 1_000;
 /// Bytes of each value.
 const VALUE: usize = 256;
+/// Bytes of each value in a list that misses the caches.
+const OBJECT_BYTES: usize = 4_000;
 /// The key that all watches observe.
 const WATCHED: &str = "/watched";
 /// Events that one put of it causes.
@@ -181,6 +183,29 @@ pub(crate) async fn fill(clients: &mut Clients, count: u64) -> Result<()> {
         let puts = numbers.map(|number| requests::put(key(number), value()).op());
         clients.kv.txn(requests::txn([], puts, [])).await?;
     }
+    Ok(())
+}
+
+/// Writes `count` objects in another order than that of their keys.
+pub(crate) async fn fill_scattered(clients: &mut Clients, count: u64) -> Result<()> {
+    // A prime that is greater than `count`, so that its multiples reach each number once.
+    const STRIDE: u64 = 104_729;
+    const BATCH: usize = 100;
+
+    let numbers: Vec<u64> = (0..count).map(|at| at * STRIDE % count).collect();
+    for numbers in numbers.chunks(BATCH) {
+        let put = |number: &u64| requests::put(key(*number), vec![b'v'; OBJECT_BYTES]).op();
+        let puts = numbers.iter().map(put);
+        clients.kv.txn(requests::txn([], puts, [])).await?;
+    }
+    Ok(())
+}
+
+/// Reads `count` objects, from the one with the number `first` on.
+pub(crate) async fn read_page(clients: &mut Clients, first: u64, count: u64) -> Result<()> {
+    let request = requests::range(key(first), "/registry/pods0").with_limit(count as i64);
+    let page = clients.kv.range(request).await?.into_inner();
+    ensure!(page.kvs.len() as u64 == count, "the page is full");
     Ok(())
 }
 

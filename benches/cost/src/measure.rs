@@ -25,6 +25,10 @@ const COUNT: u64 = 10;
 const ROUNDS: usize = 5;
 /// Keys that a member has when it starts again.
 const KEYS: u64 = 100_000;
+/// Objects on a page of a list, and in the store from which it is read. Each round reads another
+/// page, after one that is not counted.
+const PAGE_OBJECTS: u64 = 1_000;
+const STORED_OBJECTS: u64 = (ROUNDS as u64 + 1) * PAGE_OBJECTS;
 
 /// Slow members must not cause elections or more log messages, and disks must not change the order of the threads.
 const FLAGS: [&str; 5] = [
@@ -52,11 +56,18 @@ pub enum Load {
     ThreeMembers,
     /// The start of a member with data.
     Restart,
+    /// A list whose objects are in no cache, and are scattered in RocksDB's files.
+    UncachedList,
 }
 
 impl Load {
     /// All loads, in the order of the table.
-    pub const ALL: [Self; 3] = [Self::OneMember, Self::ThreeMembers, Self::Restart];
+    pub const ALL: [Self; 4] = [
+        Self::OneMember,
+        Self::ThreeMembers,
+        Self::Restart,
+        Self::UncachedList,
+    ];
 
     /// Counts the instructions of each operation, and returns them with its name in the table.
     pub async fn count(self, binaries: &Binaries) -> Result<Vec<(String, u64)>> {
@@ -81,6 +92,10 @@ impl Load {
                 vec![("put, 3 members", cluster.count(Operation::Put).await?)]
             }
             Self::Restart => vec![("restart with 100,000 keys", restart(binaries).await?)],
+            Self::UncachedList => {
+                let name = "object of 4 kB in a list that misses the caches";
+                vec![(name, uncached_list(binaries).await?)]
+            }
         };
         let rows = rows.into_iter();
         Ok(rows.map(|(name, count)| (name.to_owned(), count)).collect())
@@ -196,6 +211,32 @@ async fn restart(binaries: &Binaries) -> Result<u64> {
     let process = launch(&mut cluster, 0, CountingStart::Always)?;
     cluster.member(0).ready_within(START).await?;
     callgrind::instructions(process)
+}
+
+/// Returns the instructions for one object of a page that a member reads for the first time since
+/// its start: the median of some pages.
+async fn uncached_list(binaries: &Binaries) -> Result<u64> {
+    let mut cluster = prepare(binaries, Engine::RocksDb, 1)?;
+    // The values of a large store find no room in this cache.
+    cluster.member(0).add_flag("--value-cache-bytes=0");
+    cluster.member(0).start().await?;
+    client::fill_scattered(&mut cluster.clients(0).await?, STORED_OBJECTS).await?;
+    cluster.member(0).stop().await?;
+
+    let process = launch(&mut cluster, 0, CountingStart::Later)?;
+    cluster.member(0).ready_within(START).await?;
+    let mut clients = cluster.clients(0).await?;
+    callgrind::begin(process)?;
+    client::read_page(&mut clients, 0, PAGE_OBJECTS).await?;
+
+    let mut rounds = Vec::with_capacity(ROUNDS);
+    for page in 1..=ROUNDS as u64 {
+        let before = callgrind::instructions(process)?;
+        client::read_page(&mut clients, page * PAGE_OBJECTS, PAGE_OBJECTS).await?;
+        rounds.push((callgrind::instructions(process)? - before) / PAGE_OBJECTS);
+    }
+    rounds.sort_unstable();
+    Ok(rounds[ROUNDS / 2])
 }
 
 fn prepare(binaries: &Binaries, engine: Engine, size: usize) -> Result<Cluster> {
