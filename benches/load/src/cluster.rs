@@ -5,11 +5,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use metastore_harness::requests::{self, RangeExt};
 use metastore_harness::{
     self as harness, Clients, Engine, Exit, Identity, Member, Metrics, Spec, TlsClientOptions,
 };
-use metastore_proto::etcdserverpb::{MemberAddRequest, PutRequest};
+use metastore_proto::etcdserverpb::PutRequest;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
@@ -83,8 +82,7 @@ impl Setup {
 const OWN_DISK_MIB: u64 = 3 << 10;
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A running cluster with its data. Its methods block, so they must not be called in a task.
 pub(crate) struct Cluster {
@@ -220,46 +218,6 @@ impl Cluster {
     /// Starts a stopped member without waiting until it is ready.
     pub(crate) fn launch(&mut self, index: usize) -> Result<()> {
         self.cluster.member(index).launch()
-    }
-
-    /// Announces one more member as a learner, without starting it. Returns its index.
-    pub(crate) fn add_learner(&mut self) -> Result<usize> {
-        let peers: Vec<usize> = (0..self.size()).collect();
-        let index = self.cluster.prepare_member()?;
-        self.cluster.set_initial_cluster(index, &peers);
-        let learner = self.cluster.member(index);
-        learner.set_binary(Some(self.binary.clone()));
-
-        let request = MemberAddRequest {
-            peer_urls: vec![learner.peer_url().to_owned()],
-            is_learner: true,
-        };
-        self.runtime.block_on(async {
-            let mut clients = self.cluster.clients(0).await?;
-            clients.cluster.member_add(request).await?;
-            Ok(index)
-        })
-    }
-
-    /// Waits until a member serves the revision that the first member has now.
-    pub(crate) fn wait_for_data(&self, index: usize) -> Result<()> {
-        let revision_of = async |index| {
-            let mut clients = self.cluster.clients(index).await?;
-            let request = requests::get("any").with_serializable();
-            let header = clients.kv.range(request).await?.into_inner().header;
-            anyhow::Ok(header.context("no header")?.revision)
-        };
-        let polling = async {
-            let newest = revision_of(0).await?;
-            while !revision_of(index).await.is_ok_and(|own| own >= newest) {
-                sleep(POLL_INTERVAL).await;
-            }
-            Ok(())
-        };
-        let result = self
-            .runtime
-            .block_on(async { timeout(CATCH_UP_TIMEOUT, polling).await });
-        result.context("a member has not caught up in time")?
     }
 
     /// Creates a data directory from a snapshot file. For etcd this runs the `etcdutl` beside it.
@@ -431,7 +389,7 @@ impl Cluster {
 pub(crate) async fn wait_until_healthy(url: &str) -> Result<()> {
     let polling = async {
         while !is_healthy(url, None).await {
-            sleep(POLL_INTERVAL).await;
+            sleep(Duration::from_millis(20)).await;
         }
     };
     let result = timeout(CATCH_UP_TIMEOUT, polling).await;
