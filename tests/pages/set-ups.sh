@@ -18,6 +18,11 @@ set_up_bare() {
 set_up_cluster() {
   configure_cluster
   start_members metastore
+  # A member saves its first backup shortly after its start, and only while it has a quorum.
+  local host
+  for host in $MEMBERS; do
+    wait_until prints "^$host .* [0-9]+s +[0-9]+d\$" metastore status >/dev/null 2>&1
+  done
 }
 
 # Three members of etcd, of which m1 is the leader. The package is installed, but not configured.
