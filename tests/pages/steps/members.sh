@@ -1,10 +1,11 @@
 # Hidden steps of members.md.
 # shellcheck shell=bash
 
-# Members accept a change only after they have been connected for five seconds.
+# Members accept a change only after they have been connected for five seconds. The probe has another
+# URL than m4, because two members that are added with one URL in the same second get the same id.
 wait_for_connections() {
   local id
-  until id="$(etcdctl member add probe --peer-urls https://10.0.0.4:2380)"; do sleep 0.2; done
+  until id="$(etcdctl member add probe --peer-urls https://10.0.0.4:2390)"; do sleep 0.2; done
   etcdctl member remove "$(awk 'NR == 1 { print $2 }' <<<"$id")"
 }
 
