@@ -93,7 +93,7 @@ impl Steps<'_, '_> {
         self.time("stream", list(Paging::Stream))?;
         let gets = self.bench.scale.of(GETS);
         self.time("gets", reads::get_random_keys(url, count, gets))?;
-        self.time("snapshot", reads::discard_snapshot(url))?;
+        self.time("snapshot", client::take_snapshot(url))?;
         self.time("hash", reads::hash(url))?;
 
         let memory = self.bench.cluster.peak_memory_bytes()?;

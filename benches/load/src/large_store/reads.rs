@@ -119,13 +119,6 @@ pub(super) async fn hash(url: &str) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn discard_snapshot(url: &str) -> Result<()> {
-    let mut connection = Connection::open(url).await?;
-    let request = encode(&SnapshotRequest {});
-    count_bytes(connection.call("Maintenance/Snapshot", request).await?).await?;
-    Ok(())
-}
-
 /// Writes a snapshot to a file, and syncs it, so that its write-back does not slow the next step.
 pub(super) async fn save_snapshot(url: &str, path: &Path) -> Result<()> {
     let mut clients = Clients::new(connect(url).await?);
