@@ -108,6 +108,40 @@ fn writing_twice_gives_the_same_header() {
     assert_eq!(header.file_bytes(), 8192 + bytes.len() as u64);
 }
 
+/// The sizes make leaves of one page and of several, some of which end directly before a boundary.
+#[test]
+fn reserved_entry_without_a_value_changes_no_page_number() {
+    let write = |entries: &BTreeMap<Vec<u8>, Vec<u8>>| {
+        let mut writer = Writer::new(Vec::new()).expect("written");
+        let result = writer.bucket(b"key", |bucket| {
+            bucket.reserve_entry_without_value(5);
+            entries
+                .iter()
+                .try_for_each(|(key, value)| bucket.put(key, value))
+        });
+        result.expect("written");
+        writer.finish().expect("written")
+    };
+
+    for value_bytes in (1_990..2_030).chain(4_030..4_070) {
+        let entries = numbered(6, value_bytes);
+        let (_, expected) = write(&entries);
+
+        for previous in entries.keys() {
+            let mut entries = entries.clone();
+            entries.insert([&previous[..], &[0]].concat(), Vec::new());
+            let (pages, header) = write(&entries);
+            assert_eq!(header, expected, "{value_bytes} bytes, after {previous:?}");
+
+            let mut file = tempfile::tempfile().expect("a file");
+            file.write_all(&[header.encode(), pages].concat())
+                .expect("written");
+            let content = Content::from([(b"key".to_vec(), entries)]);
+            assert_eq!(read(file).expect("readable"), content);
+        }
+    }
+}
+
 #[test]
 fn keys_out_of_order_are_rejected() {
     let mut writer = Writer::new(Vec::new()).expect("written");

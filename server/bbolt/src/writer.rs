@@ -54,6 +54,8 @@ struct PageWriter<W> {
     next: u64,
     /// The bytes of the page that is being built.
     page: Vec<u8>,
+    /// The size of that page with its padding and its overflow pages.
+    padded_bytes: usize,
 }
 
 /// Collects the entries of the next leaf page.
@@ -64,6 +66,10 @@ struct Leaf {
     /// The lengths of each element's key and value.
     elements: Vec<(u32, u32)>,
     data: Vec<u8>,
+    /// The room that each leaf keeps for an entry without a value.
+    reserved_bytes: usize,
+    /// The part of that room that this leaf has used.
+    used_reserved_bytes: usize,
 }
 
 /// Collects the entries of the next branch page: the first key and the page number of each child.
@@ -113,6 +119,7 @@ impl<W: Write> Writer<W> {
             out,
             next: FREELIST,
             page: Vec::new(),
+            padded_bytes: 0,
         };
         pages.begin(kind::FREELIST, 0, HEADER_BYTES);
         pages.end()?;
@@ -174,6 +181,15 @@ impl<'w, W: Write> BucketWriter<'w, W> {
         }
     }
 
+    /// Makes each leaf keep room for one entry that has a key of `key_bytes` and no value. Such an
+    /// entry then does not change the size of the file or its [`FileHeader`], unless it is the first
+    /// of the bucket. So a caller can determine both without knowing where that entry is.
+    ///
+    /// The caller must call this before the first [`Self::put`].
+    pub fn reserve_entry_without_value(&mut self, key_bytes: usize) {
+        self.leaf.reserved_bytes = ELEMENT_BYTES + key_bytes;
+    }
+
     /// Appends an entry.
     ///
     /// # Errors
@@ -184,7 +200,9 @@ impl<'w, W: Write> BucketWriter<'w, W> {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
 
-        if !self.leaf.has_room(key.len() + value.len()) {
+        if value.is_empty() && self.leaf.has_reserved_room(key.len()) {
+            self.leaf.used_reserved_bytes += ELEMENT_BYTES + key.len();
+        } else if !self.leaf.has_room(key.len() + value.len()) {
             self.end_leaf()?;
         }
         self.leaf.push(key, value)?;
@@ -253,9 +271,20 @@ impl<'w, W: Write> BucketWriter<'w, W> {
 }
 
 impl Leaf {
-    /// Returns the size of the leaf without its padding.
+    /// Returns the size of the leaf with its reserved room, but without its padding.
     fn bytes(&self) -> usize {
-        HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data.len()
+        let entries = self.elements.len() * ELEMENT_BYTES + self.data.len();
+        HEADER_BYTES + entries + self.unused_reserved_bytes()
+    }
+
+    fn unused_reserved_bytes(&self) -> usize {
+        self.reserved_bytes - self.used_reserved_bytes
+    }
+
+    /// Returns whether an entry without a value can take the reserved room. The first entry of a
+    /// leaf cannot, because its key is also stored in the branch above.
+    fn has_reserved_room(&self, key_bytes: usize) -> bool {
+        !self.elements.is_empty() && ELEMENT_BYTES + key_bytes <= self.unused_reserved_bytes()
     }
 
     /// Returns whether the next entry, whose key and value have `entry_bytes`, belongs in this leaf.
@@ -301,6 +330,7 @@ impl Leaf {
 
         self.elements.clear();
         self.data.clear();
+        self.used_reserved_bytes = 0;
         pages.end()
     }
 }
@@ -341,22 +371,22 @@ impl<W: Write> PageWriter<W> {
     /// including the header.
     fn begin(&mut self, kind: u16, count: usize, bytes: usize) {
         self.page.clear();
+        self.padded_bytes = bytes.next_multiple_of(PAGE_BYTES);
         let header = Header {
             id: self.next,
             kind,
             count: count as u16,
-            overflow: (bytes.div_ceil(PAGE_BYTES) - 1) as u32,
+            overflow: (self.padded_bytes / PAGE_BYTES - 1) as u32,
         };
         header.encode(&mut self.page);
     }
 
     /// Pads the content to whole pages, writes it, and returns the ID of its first page.
     fn end(&mut self) -> io::Result<u64> {
-        let pages = self.page.len().div_ceil(PAGE_BYTES);
-        self.page.resize(pages * PAGE_BYTES, 0);
+        self.page.resize(self.padded_bytes, 0);
         self.out.write_all(&self.page)?;
         let id = self.next;
-        self.next += pages as u64;
+        self.next += (self.padded_bytes / PAGE_BYTES) as u64;
         Ok(id)
     }
 }

@@ -30,6 +30,14 @@ pub struct CompactionState {
     pub finished: i64,
 }
 
+/// What is known about a record without reading it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RecordSize {
+    pub revision: Revision,
+    pub is_deletion: bool,
+    pub bytes: usize,
+}
+
 /// Reads the keyspace `System`, from an open store or from a snapshot. It has named rows for
 /// everything but the keys: leases, users, members and the store's own state.
 pub trait ReadSystemRows {
@@ -94,6 +102,34 @@ impl Snapshot {
         } else {
             Ok(())
         }
+    }
+
+    /// Visits the sizes of the records in the order of their revisions. It reads the keyspace `Meta`,
+    /// which has no values and is much smaller. The empty record of a raised revision has no row
+    /// there, and is not visited.
+    ///
+    /// # Errors
+    /// Fails if the engine fails or a row is invalid.
+    pub fn record_sizes(
+        &self,
+        visit: &mut dyn FnMut(RecordSize) -> ControlFlow<()>,
+    ) -> Result<(), Error> {
+        let mut result = Ok(());
+        self.view.scan(Keyspace::Meta, &[], None, &mut |key, row| {
+            let (Some(revision), Some(row)) = (Revision::from_key(key), MetaRow::decode(row))
+            else {
+                result = Err(Error::Corrupt(format!(
+                    "index row {key:02x?} is unreadable"
+                )));
+                return ControlFlow::Break(());
+            };
+            visit(RecordSize {
+                revision,
+                is_deletion: row.version == 0,
+                bytes: row.record_len as usize,
+            })
+        })?;
+        result
     }
 
     /// Returns the compaction revisions of the store.

@@ -45,7 +45,7 @@ pub use event::{Event, EventKind, EventLimits, Events, PrevKv};
 pub use hash::HashKv;
 pub use human_size::human_size;
 pub use import_export::{
-    CompactionState, ReadSystemRows, put_applied, put_compaction_state, put_record,
+    CompactionState, ReadSystemRows, RecordSize, put_applied, put_compaction_state, put_record,
 };
 pub use index::{KeyMeta, LeasedKeys, PutResult, ReplacedKv};
 pub use largest_groups::LargestGroups;

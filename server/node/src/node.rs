@@ -476,7 +476,7 @@ impl Node {
     }
 
     /// Returns the current data of this member, which can be written to a snapshot file. The call
-    /// reads all data and blocks on the disk. It fails as soon as `should_continue` returns false.
+    /// blocks on the disk. It fails as soon as `should_continue` returns false.
     pub fn export_snapshot(
         &self,
         should_continue: &dyn Fn() -> bool,
@@ -488,7 +488,7 @@ impl Node {
             tracing::warn!(%error, "failed to flush the newest writes; this snapshot does not contain them");
             store.persisted_snapshot()
         });
-        Export::new(snapshot?, should_continue)
+        Export::from_record_sizes(snapshot?, should_continue)
     }
 
     /// Records for how long a client's snapshot was open. As in etcd, a failed one counts, too.

@@ -1,8 +1,9 @@
 //! Writes the state of a member as a snapshot file in etcd's format, for the request `Snapshot` and
 //! for backups. The input is an mvcc [`Snapshot`], an immutable view of the engine.
 //!
-//! The first pages of the file describe where the others are, so the data is read twice: first to
-//! count the pages, then to write them. This needs no temporary file, and memory for only one leaf.
+//! The first pages of the file describe where the others are, so there are two passes: the first
+//! counts the pages, and the second writes them. This needs no temporary file, and memory for only
+//! one leaf.
 
 use std::io::{self, Write};
 use std::ops::ControlFlow;
@@ -32,6 +33,8 @@ type EntrySink<'p> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'p;
 type BucketSource<'f> = dyn Fn(&mut EntrySink<'_>) -> Result<(), Error> + 'f;
 /// Receives the buckets, ordered by name.
 type BucketSink<'t> = dyn FnMut(&'static str, &BucketSource<'_>) -> Result<(), Error> + 't;
+/// Writes the entries of the bucket `key`: [`put_records`] or [`put_placeholders`].
+type RecordSource = fn(&Snapshot, &mut EntrySink<'_>) -> Result<(), Error>;
 
 impl Export {
     /// Counts the pages of the file. Reads all data, and can block on the disk.
@@ -51,12 +54,34 @@ impl Export {
         version: Option<&str>,
         should_continue: &dyn Fn() -> bool,
     ) -> Result<Self, Error> {
-        let (_, head) = write_pages(&snapshot, version, NullWriter { should_continue })?;
+        let head = count_pages(&snapshot, version, put_records, should_continue)?;
         Ok(Self {
             snapshot,
             head,
             storage_version: version.map(str::to_owned),
         })
+    }
+
+    /// Does the same as [`Self::new`] much faster, because it reads the sizes of the records instead
+    /// of the records. So a damaged record is found only by [`Self::write`].
+    pub fn from_record_sizes(
+        snapshot: Snapshot,
+        should_continue: &dyn Fn() -> bool,
+    ) -> Result<Self, Error> {
+        let version = storage_version(&ClusterState::read_from(&snapshot)?);
+        match count_pages(&snapshot, Some(&version), put_placeholders, should_continue) {
+            Ok(head) => Ok(Self {
+                snapshot,
+                head,
+                storage_version: Some(version),
+            }),
+            // The file needs only the records, so damage to the rows with their sizes must not
+            // prevent it.
+            Err(Error::Store(error)) if error.is_corruption() => {
+                Self::new(snapshot, should_continue)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the size of the file without its checksum.
@@ -77,10 +102,12 @@ impl Export {
         };
 
         out.write_all(&self.head.encode())?;
-        let (out, head) = write_pages(&self.snapshot, self.storage_version.as_deref(), out)?;
+        let version = self.storage_version.as_deref();
+        let (out, head) = write_pages(&self.snapshot, version, put_records, out)?;
         if head != self.head {
-            // This cannot happen, because a snapshot is immutable.
-            return Err(io::Error::other("the state has changed while it was written").into());
+            // A snapshot is immutable, and each record is written together with its size.
+            let cause = "the records do not have the sizes that their index rows name";
+            return Err(metastore_mvcc::Error::Corrupt(cause.to_owned()).into());
         }
         Ok(out.sum.finalize().into())
     }
@@ -92,7 +119,7 @@ impl Export {
 pub fn hash(snapshot: &Snapshot) -> Result<u32, Error> {
     let ignored = [schema::CONSISTENT_INDEX, schema::TERM];
     let mut hash = 0;
-    for_each_bucket(snapshot, None, &mut |name, fill| {
+    for_each_bucket(snapshot, None, put_records, &mut |name, fill| {
         hash = crc32c::crc32c_append(hash, name.as_bytes());
         fill(&mut |key, value| {
             if name != bucket::META || !ignored.contains(&key) {
@@ -105,15 +132,31 @@ pub fn hash(snapshot: &Snapshot) -> Result<u32, Error> {
     Ok(hash)
 }
 
+/// Returns the first two pages of the file, without writing the others.
+fn count_pages(
+    snapshot: &Snapshot,
+    version: Option<&str>,
+    records: RecordSource,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<FileHeader, Error> {
+    let (_, head) = write_pages(snapshot, version, records, NullWriter { should_continue })?;
+    Ok(head)
+}
+
 /// Writes all pages except the first two.
 fn write_pages<W: Write>(
     snapshot: &Snapshot,
     version: Option<&str>,
+    records: RecordSource,
     out: W,
 ) -> Result<(W, FileHeader), Error> {
     let mut writer = Writer::new(out)?;
-    for_each_bucket(snapshot, version, &mut |name, fill| {
+    for_each_bucket(snapshot, version, records, &mut |name, fill| {
         writer.bucket(name.as_bytes(), |entries| {
+            if name == bucket::KEY {
+                // This room is for the empty record that `put_placeholders` does not find.
+                entries.reserve_entry_without_value(schema::REVISION_BYTES);
+            }
             fill(&mut |key, value| entries.put(key, value))
         })
     })?;
@@ -124,6 +167,7 @@ fn write_pages<W: Write>(
 fn for_each_bucket(
     snapshot: &Snapshot,
     storage_version: Option<&str>,
+    records: RecordSource,
     put_bucket: &mut BucketSink<'_>,
 ) -> Result<(), Error> {
     let cluster = ClusterState::read_from(snapshot)?;
@@ -153,7 +197,7 @@ fn for_each_bucket(
         let row = |version: &String| (schema::CLUSTER_VERSION.to_vec(), version.clone().into());
         put_sorted(version.map(row), put)
     })?;
-    put_bucket(bucket::KEY, &|put| put_records(snapshot, put))?;
+    put_bucket(bucket::KEY, &|put| records(snapshot, put))?;
     put_bucket(bucket::LEASE, &|put| put_leases(snapshot, put))?;
 
     put_bucket(bucket::MEMBERS, &|put| {
@@ -188,6 +232,34 @@ fn put_records(snapshot: &Snapshot, put: &mut EntrySink<'_>) -> Result<(), Error
     snapshot.records(&mut |revision, record| {
         let key = schema::record_key(revision, is_deletion(record));
         put_all = put(&key, record);
+        continue_if(&put_all)
+    })?;
+    Ok(put_all?)
+}
+
+/// Writes the keys of the records with zeros in place of their content, which fill the same pages.
+///
+/// A store whose revision was raised also has one empty record, which only a read of all records
+/// could find. It is left out, because each leaf has room for it. That room is not for the first
+/// entry of a bucket, so the first record is read.
+fn put_placeholders(snapshot: &Snapshot, put: &mut EntrySink<'_>) -> Result<(), Error> {
+    let mut put_all = Ok(());
+    snapshot.records(&mut |revision, record| {
+        if record.is_empty() {
+            put_all = put(&schema::record_key(revision, false), record);
+        }
+        ControlFlow::Break(())
+    })?;
+    put_all?;
+
+    let mut zeros = Vec::new();
+    let mut put_all = Ok(());
+    snapshot.record_sizes(&mut |size| {
+        if zeros.len() < size.bytes {
+            zeros.resize(size.bytes, 0);
+        }
+        let key = schema::record_key(size.revision, size.is_deletion);
+        put_all = put(&key, &zeros[..size.bytes]);
         continue_if(&put_all)
     })?;
     Ok(put_all?)

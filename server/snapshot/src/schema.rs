@@ -35,7 +35,7 @@ pub(crate) const TERM: &[u8] = b"term";
 pub(crate) const REMOVED: &[u8] = b"removed";
 
 /// The length of a revision as a key: the main revision (8), `_`, and the sub revision (8).
-const REVISION_BYTES: usize = 17;
+pub(crate) const REVISION_BYTES: usize = 17;
 /// The byte that follows the revision in the key of a deletion.
 const DELETION: u8 = b't';
 

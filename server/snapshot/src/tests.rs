@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use metastore_engine::{Batch, Engine, Kind};
-use metastore_mvcc::{Revision, Snapshot, Store};
+use metastore_engine::{Batch, Engine, Keyspace, Kind};
+use metastore_mvcc::{KeyValue, Revision, Snapshot, Store, put_record};
 use metastore_proto::etcdserverpb::{AlarmMember, Member};
 use metastore_state_machine::exported_state::{self, ClusterState, InitialCluster};
 use metastore_state_machine::{Lease, LogPosition};
@@ -90,7 +90,7 @@ fn save_snapshot(store: &Store, path: &Path) -> SnapshotFile {
 }
 
 fn write_snapshot(snapshot: Snapshot, path: &Path) -> SnapshotFile {
-    let export = Export::new(snapshot, &|| true).unwrap();
+    let export = Export::from_record_sizes(snapshot, &|| true).unwrap();
     let mut file = Vec::new();
     let sum = export.write(&mut file).unwrap();
     assert_eq!(file.len() as u64, export.bytes());
@@ -273,6 +273,97 @@ fn raised_revision_is_part_of_the_state() {
     assert_eq!(
         restored_store.hash_kv(0).unwrap().hash,
         raised.hash_kv(0).unwrap().hash
+    );
+}
+
+/// Returns an engine with puts at the revisions 10, 20, 30 and 40.
+fn engine_with_records(folder: &TempDir, value_bytes: usize) -> Arc<dyn Engine> {
+    let engine = engine(folder, &value_bytes.to_string());
+    put_initial_state(&*engine);
+
+    let mut batch = Batch::new();
+    for main in [10, 20, 30, 40] {
+        let mut record = Vec::new();
+        let put = KeyValue {
+            key: &[main as u8],
+            create_revision: main,
+            mod_revision: main,
+            version: 1,
+            value: &vec![7; value_bytes],
+            lease: 0,
+        };
+        put.encode(&mut record);
+        put_record(&mut batch, Revision::start_of(main), &record).unwrap();
+    }
+    engine.write(&batch).unwrap();
+    engine
+}
+
+fn state_of(engine: &dyn Engine) -> Snapshot {
+    Snapshot::of(engine.snapshot().unwrap()).unwrap()
+}
+
+/// Writes a snapshot of `engine`, and returns the main revisions of the records in the file.
+fn saved_revisions(engine: &dyn Engine, folder: &TempDir) -> Vec<i64> {
+    let file = write_snapshot(state_of(engine), &folder.path().join("a.db"));
+    let mut revisions = Vec::new();
+    let result = file.for_each(schema::bucket::KEY, &mut |key, _| {
+        let (revision, _) = schema::read_record_key(key).unwrap();
+        revisions.push(revision.main);
+        Ok(())
+    });
+    result.unwrap();
+    revisions
+}
+
+/// With some of these sizes, a leaf ends directly before the end of its page.
+#[test]
+fn empty_record_is_saved_wherever_it_is() {
+    let folder = tempfile::tempdir().unwrap();
+    for value_bytes in (3_970..4_050).step_by(10) {
+        let engine = engine_with_records(&folder, value_bytes);
+
+        for raised in [5, 15, 25, 45] {
+            let key = Revision::start_of(raised).to_key();
+            let mut batch = Batch::new();
+            batch.put(Keyspace::Record, &key, &[]);
+            engine.write(&batch).unwrap();
+
+            let mut expected = [10, 20, 30, 40, raised];
+            expected.sort_unstable();
+            assert_eq!(saved_revisions(&*engine, &folder), expected);
+
+            batch.clear();
+            batch.delete(Keyspace::Record, &key);
+            engine.write(&batch).unwrap();
+        }
+    }
+}
+
+#[test]
+fn damaged_index_row_does_not_prevent_a_snapshot() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = engine_with_records(&folder, 4_000);
+    let mut batch = Batch::new();
+    batch.put(Keyspace::Meta, &Revision::start_of(20).to_key(), b"damage");
+    engine.write(&batch).unwrap();
+
+    assert_eq!(saved_revisions(&*engine, &folder), [10, 20, 30, 40]);
+}
+
+#[test]
+fn file_with_other_pages_than_announced_gets_no_checksum() {
+    let folder = tempfile::tempdir().unwrap();
+    let engine = engine_with_records(&folder, 4_000);
+    let mut batch = Batch::new();
+    batch.delete(Keyspace::Record, &Revision::start_of(20).to_key());
+    engine.write(&batch).unwrap();
+
+    let export = Export::from_record_sizes(state_of(&*engine), &|| true).unwrap();
+    let error = export.write(Vec::new()).expect_err("a record is missing");
+    assert!(
+        matches!(&error, Error::Store(error) if error.is_corruption()),
+        "{error}"
     );
 }
 

@@ -70,8 +70,8 @@ impl MaintenanceService {
             })
         });
 
-        // If the data cannot be read, the thread announces no file, and nothing is sent. The result
-        // of the thread then contains the error.
+        // If the data cannot be read, the thread announces no file, or ends before the checksum. Its
+        // result then contains the error.
         if let Ok(file) = announced.await {
             tracing::info!(
                 total_bytes = file.bytes,
@@ -108,9 +108,9 @@ impl MaintenanceService {
     }
 }
 
-/// Writes the snapshot file to `pieces`, followed by its checksum as a separate chunk. The data is
-/// read twice: first to determine the properties of the file, which are sent to `announce`, and
-/// then to write it. The function ends soon after the client has disconnected.
+/// Writes the snapshot file to `pieces`, followed by its checksum as a separate chunk. Before that,
+/// it sends the properties of the file to `announce`. The function ends soon after the client has
+/// disconnected.
 fn write(
     node: &Node,
     announce: oneshot::Sender<SnapshotInfo>,
