@@ -23,6 +23,11 @@ const ADJACENCY_CHECK_INTERVAL: usize = 16;
 /// Maximum number of rows to step over before seeking to the next key.
 const MAX_NEXT_CALLS: usize = 4;
 
+/// Size of the reads of a scan of all records. Their blocks are small, and with a system call for
+/// each of them the scan takes nearly twice as long. Each file that the scan has reached gets a
+/// buffer of this size.
+const READAHEAD_BYTES: usize = 64 << 10;
+
 /// Reads from a snapshot, or from the current state if `snapshot` is `None`.
 pub(super) struct RocksReader<'a> {
     pub(super) db: &'a DB,
@@ -176,6 +181,10 @@ impl ReadRows for RocksReader<'_> {
 
         let mut options = self.options();
         options.fill_cache(false);
+        // A scan that starts later is often short.
+        if space == Keyspace::Record && from.is_empty() {
+            options.set_readahead_size(READAHEAD_BYTES);
+        }
         if let Some(to) = to {
             options.set_iterate_upper_bound(to);
         }
