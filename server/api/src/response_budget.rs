@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use metastore_grpc::Code;
 use metastore_metrics::{Collect, Scrape, metrics, report};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::{RpcError, TOO_MANY_REQUESTS, internal_error};
@@ -345,8 +345,11 @@ impl ResponseShare {
     /// Runs `read` on a thread for blocking work, when it is this connection's turn: no other large
     /// read of the connection runs, and one of the member's threads for large reads is free.
     ///
-    /// A separate task waits for the turn. The caller cannot do that itself: a stream is not polled
-    /// as long as its client does not read, so it could hold a turn without using it.
+    /// If that is now, the read starts before this function returns. A task would start it only after
+    /// the caller's own task has yielded, so a list could not be read while it is sent.
+    ///
+    /// Otherwise a separate task waits for the turn. The caller cannot do that itself: a stream is
+    /// not polled as long as its client does not read, so it could hold a turn without using it.
     pub(crate) fn read<T, F>(
         &self,
         read: F,
@@ -355,17 +358,50 @@ impl ResponseShare {
         T: Send + 'static,
         F: FnOnce() -> Result<T, RpcError> + Send + 'static,
     {
-        let own = self.reader.clone();
-        let all = self.budget.readers.clone();
-        let task = AbortOnDropHandle::new(tokio::spawn(async move {
-            let turn = (own.acquire_owned().await, all.acquire_owned().await);
-            let reading = metastore_blocking::spawn_blocking(move || {
+        let start = |turn: ReadTurn| {
+            metastore_blocking::spawn_blocking(move || {
                 let _turn = turn;
                 read()
-            });
-            reading.await.map_err(internal_error)?
-        }));
+            })
+        };
+
+        let own = self.reader.clone();
+        let all = self.budget.readers.clone();
+        let task = match ReadTurn::try_take(&own, &all) {
+            Some(turn) => start(turn).left_future(),
+            None => {
+                let waiting = tokio::spawn(async move {
+                    let turn = ReadTurn::wait(own, all).await.map_err(internal_error)?;
+                    start(turn).await.map_err(internal_error)?
+                });
+                AbortOnDropHandle::new(waiting).right_future()
+            }
+        };
         async { task.await.map_err(internal_error)? }
+    }
+}
+
+/// The right to run one large read: a permit of the connection, and one of the member.
+struct ReadTurn {
+    _own: OwnedSemaphorePermit,
+    _all: OwnedSemaphorePermit,
+}
+
+impl ReadTurn {
+    /// Takes the turn if it is free. This overtakes no read that waits, because a semaphore passes a
+    /// returned permit directly to the first of those.
+    fn try_take(own: &Arc<Semaphore>, all: &Arc<Semaphore>) -> Option<Self> {
+        Some(Self {
+            _own: own.clone().try_acquire_owned().ok()?,
+            _all: all.clone().try_acquire_owned().ok()?,
+        })
+    }
+
+    async fn wait(own: Arc<Semaphore>, all: Arc<Semaphore>) -> Result<Self, AcquireError> {
+        Ok(Self {
+            _own: own.acquire_owned().await?,
+            _all: all.acquire_owned().await?,
+        })
     }
 }
 
@@ -383,6 +419,16 @@ mod tests {
         let budget = ResponseBudget::new(2, Duration::ZERO, move || needs_space);
         budget.resize(64 * MIB, u64::MAX);
         ResponseShare::new(Arc::new(budget))
+    }
+
+    /// The runtime has one thread, which this test blocks. So no task can start the read.
+    #[tokio::test]
+    async fn a_read_whose_turn_is_free_starts_without_a_task() {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let reading = share(false).read(move || Ok(sender.send(()).is_ok()));
+
+        receiver.recv_timeout(Duration::from_secs(60)).unwrap();
+        assert!(reading.await.unwrap());
     }
 
     #[tokio::test]

@@ -131,7 +131,7 @@ impl RangeCursor {
                 Ok(rest.unwrap_or_default())
             }
             Some(CursorSource::Index(pin)) => {
-                let mut scan = self.scan(pin, usize::MAX);
+                let mut scan = self.scan(pin);
                 self.shared
                     .measure(query, &mut scan, query.max_keys() - self.sent, usize::MAX)
             }
@@ -165,26 +165,21 @@ impl RangeCursor {
         (part, is_last)
     }
 
-    fn scan(&self, pin: Pin, step_bytes: usize) -> Scan<'_> {
+    fn scan(&self, pin: Pin) -> Scan<'_> {
         let OpenCursor { query, at, .. } = &*self.open;
         let key_range = KeyRange::decode(&query.key, &query.end);
-        Scan::resumed(
-            key_range,
-            *at,
-            query.direction(),
-            self.resume.clone(),
-            pin,
-            step_bytes,
-        )
+        Scan::resumed(key_range, *at, query.direction(), self.resume.clone(), pin)
     }
 
     /// Reads the next part from the index. Also returns whether it is the last one.
     fn read_index(&mut self, pin: Pin, byte_budget: usize) -> Result<(RangeResult, bool), Error> {
         let mut builder = RangeResultBuilder::after(&self.open.query, TAG_RANGE_KVS, self.sent);
         builder.locality = self.locality;
-        let mut scan = self.scan(pin, byte_budget);
+        let mut scan = self.scan(pin);
         // After the limit is reached, one more step determines whether there are more keys.
         while !scan.is_done() && (builder.out.len() < byte_budget || builder.is_full()) {
+            // The engine reads the values of one step together, which costs less in large steps.
+            scan.set_step_bytes(byte_budget.saturating_sub(builder.out.len()));
             scan.step(&self.shared, builder.keys_to_scan(), &mut |scanned| {
                 builder.push_key(&scanned)
             })?;

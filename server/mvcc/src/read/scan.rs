@@ -21,8 +21,10 @@ use crate::shared::StoreInner;
 
 /// Approximate number of entries in the leaves of one step.
 pub(crate) const ENTRIES_PER_LOCK: usize = 256;
-/// Maximum number of bytes that are copied in one step.
-const BYTES_PER_LOCK: usize = 64 << 10;
+/// Number of bytes after which a step ends by default.
+const DEFAULT_STEP_BYTES: usize = 64 << 10;
+/// The largest value for [`Scan::set_step_bytes`].
+const MAX_STEP_BYTES: usize = 256 << 10;
 
 /// A key that existed at the revision of the scan.
 pub(crate) struct ScannedKey<'a> {
@@ -55,7 +57,7 @@ pub(crate) struct Scan<'k> {
     resume: Option<Vec<u8>>,
     done: bool,
     pin: Option<Pin>,
-    /// Number of bytes that are copied in one step, at most [`BYTES_PER_LOCK`].
+    /// Number of copied bytes after which a step ends.
     step_bytes: usize,
     /// The leaves of the current step.
     leaves: Vec<(Arc<Leaf>, Range<usize>)>,
@@ -71,7 +73,7 @@ impl<'k> Scan<'k> {
             resume: None,
             done: false,
             pin: None,
-            step_bytes: BYTES_PER_LOCK,
+            step_bytes: DEFAULT_STEP_BYTES,
             leaves: Vec::new(),
             skip_policy: SkipPolicy::Nothing,
         }
@@ -84,14 +86,18 @@ impl<'k> Scan<'k> {
         direction: Direction,
         resume: Option<Vec<u8>>,
         pin: Pin,
-        step_bytes: usize,
     ) -> Self {
         Self {
             resume,
             pin: Some(pin),
-            step_bytes: step_bytes.clamp(1, BYTES_PER_LOCK),
             ..Self::new(key_range, at, direction)
         }
+    }
+
+    /// Sets the number of copied bytes after which the following steps end. It does not change for
+    /// how long a step holds the lock.
+    pub(crate) fn set_step_bytes(&mut self, bytes: usize) {
+        self.step_bytes = bytes.clamp(1, MAX_STEP_BYTES);
     }
 
     /// Returns the position from which [`Scan::resumed`] continues.
