@@ -57,6 +57,14 @@ make_leader() {
   until is_leader "$1"; do etcdctl move-leader "$(member_id "$1")" || sleep 0.2; done
 }
 
+# wait_for_storage_version: waits until the new etcd on this host has recorded its storage version,
+# which can take some seconds after the first election. Until then its snapshots have none.
+wait_for_storage_version() (
+  # shellcheck disable=SC1091 # the file is on the hosts
+  . /etc/etcd/etcdctl.env
+  wait_until prints '"storageVersion":"3' etcdctl_at "$HOSTNAME" endpoint status -w json >/dev/null 2>&1
+)
+
 # set_variable NAME VALUE [FILE]: sets a variable in /etc/default/metastore, or in the file.
 set_variable() {
   local file="${3:-/etc/default/metastore}"

@@ -29,12 +29,7 @@ set_up_cluster() {
 set_up_etcd() {
   configure_etcd
   start_members etcd
-  # etcd records its storage version some seconds after the first election. Until then, its
-  # snapshots and `endpoint status` have none.
-  local host
-  for host in $MEMBERS; do
-    wait_until prints '"storageVersion":"3' etcdctl_at "$host" endpoint status -w json >/dev/null 2>&1
-  done
+  on_each "$MEMBERS" wait_for_storage_version
 }
 
 configure_cluster() {

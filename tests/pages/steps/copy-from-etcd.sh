@@ -17,6 +17,7 @@ start_old_cluster() {
     >/etc/profile.d/etcdctl.sh
   systemctl start etcd
   in_old_cluster etcdctl put /app/color blue
+  wait_for_storage_version
 }
 
 in_old_cluster() {

@@ -47,6 +47,7 @@ start_again_with_etcd() {
   on_each "$MEMBERS" rm -r /var/lib/etcd
   on_each "$MEMBERS" start_etcd
   wait_until etcdctl endpoint health
+  on_each "$MEMBERS" wait_for_storage_version
 }
 
 has_returned() {
