@@ -10,7 +10,9 @@ def caption: {
   small_pages_s: "list in pages of 500 (s)", stream_s: "list as a stream (s)", older_list_s: "list at an older revision (s)",
   older_stream_s: "stream at an older revision (s)", gets_cpu_s: "CPU time of 50,000 gets (s)",
   updates_s: "50,000 updates with a watcher (s)", watch_s: "a watch catches up with them (s)", compaction_s: "their compaction (s)",
-  hash_s: "`HashKV` (s)", snapshot_s: "snapshot (s)", restore_s: "restore (s)"
+  hash_s: "`HashKV` (s)", snapshot_s: "snapshot (s)", restore_s: "restore (s)", new_member_s: "a new member gets the data (s)",
+  apiserver_ready_s: "until `/readyz` succeeds (s)", apiserver_cached_s: "until it has cached them (s)",
+  apiserver_cached_cpu_s: "the store's CPU time until then (s)"
 }[.];
 
 . as $record

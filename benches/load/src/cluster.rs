@@ -5,10 +5,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use metastore_harness::requests::{self, RangeExt};
 use metastore_harness::{
     self as harness, Clients, Engine, Exit, Identity, Member, Metrics, Spec, TlsClientOptions,
 };
-use metastore_proto::etcdserverpb::PutRequest;
+use metastore_proto::etcdserverpb::{MemberAddRequest, PutRequest};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
@@ -82,7 +83,9 @@ impl Setup {
 const OWN_DISK_MIB: u64 = 3 << 10;
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A running cluster with its data. Its methods block, so they must not be called in a task.
 pub(crate) struct Cluster {
@@ -196,12 +199,18 @@ impl Cluster {
 
     /// Restarts all members with the same data. Returns the time until they serve clients.
     pub(crate) fn restart(&mut self) -> Result<Duration> {
-        for index in 0..self.size() {
-            self.runtime.block_on(self.cluster.member(index).stop())?;
-        }
+        self.stop_members()?;
         let started = Instant::now();
         self.start_members()?;
         Ok(started.elapsed())
+    }
+
+    /// Stops all members with SIGTERM, and waits until they have exited.
+    pub(crate) fn stop_members(&mut self) -> Result<()> {
+        for index in 0..self.size() {
+            self.runtime.block_on(self.cluster.member(index).stop())?;
+        }
+        Ok(())
     }
 
     /// Stops a follower, but not the member of [`Cluster::url`]. Returns its index and its URL.
@@ -218,6 +227,64 @@ impl Cluster {
     /// Starts a stopped member without waiting until it is ready.
     pub(crate) fn launch(&mut self, index: usize) -> Result<()> {
         self.cluster.member(index).launch()
+    }
+
+    /// Announces one more member as a learner, without starting it. Returns its index.
+    pub(crate) fn add_learner(&mut self) -> Result<usize> {
+        let peers: Vec<usize> = (0..self.size()).collect();
+        let index = self.cluster.prepare_member()?;
+        self.cluster.set_initial_cluster(index, &peers);
+        let learner = self.cluster.member(index);
+        learner.set_binary(Some(self.binary.clone()));
+
+        let request = MemberAddRequest {
+            peer_urls: vec![learner.peer_url().to_owned()],
+            is_learner: true,
+        };
+        self.runtime.block_on(async {
+            let mut clients = self.cluster.clients(0).await?;
+            clients.cluster.member_add(request).await?;
+            Ok(index)
+        })
+    }
+
+    /// Waits until a member serves the revision that the first member has now.
+    pub(crate) fn wait_for_data(&self, index: usize) -> Result<()> {
+        let revision_of = async |index| {
+            let mut clients = self.cluster.clients(index).await?;
+            let request = requests::get("any").with_serializable();
+            let header = clients.kv.range(request).await?.into_inner().header;
+            anyhow::Ok(header.context("no header")?.revision)
+        };
+        let polling = async {
+            let newest = revision_of(0).await?;
+            while !revision_of(index).await.is_ok_and(|own| own >= newest) {
+                sleep(POLL_INTERVAL).await;
+            }
+            Ok(())
+        };
+        let waiting = async {
+            tokio::select! {
+                result = polling => result,
+                result = self.keep_writing() => result,
+            }
+        };
+
+        let result = self
+            .runtime
+            .block_on(async { timeout(CATCH_UP_TIMEOUT, waiting).await });
+        result.context("a member has not caught up in time")?
+    }
+
+    /// Writes a key again and again. After a snapshot, a new member of etcd counts as far behind
+    /// until it has applied another entry. In an idle cluster it therefore rejects its own proposal
+    /// to publish its URLs, and never serves a client.
+    async fn keep_writing(&self) -> Result<()> {
+        let mut clients = self.cluster.clients(0).await?;
+        loop {
+            clients.kv.put(requests::put("/activity", "")).await?;
+            sleep(WRITE_INTERVAL).await;
+        }
     }
 
     /// Creates a data directory from a snapshot file. For etcd this runs the `etcdutl` beside it.
@@ -389,7 +456,7 @@ impl Cluster {
 pub(crate) async fn wait_until_healthy(url: &str) -> Result<()> {
     let polling = async {
         while !is_healthy(url, None).await {
-            sleep(Duration::from_millis(20)).await;
+            sleep(POLL_INTERVAL).await;
         }
     };
     let result = timeout(CATCH_UP_TIMEOUT, polling).await;

@@ -4,6 +4,7 @@
 //! Each step has two figures: its duration as `<step>_s`, and the CPU time of all members as
 //! `<step>_cpu_s`. The files are in the kernel's page cache, as far as it has room for them.
 
+pub(crate) mod apiserver;
 mod reads;
 mod writes;
 
@@ -45,6 +46,7 @@ pub(crate) const GOALS: &[Goal] = &[
     ratio_at_most("watch_s", 1.0),
     ratio_at_most("compaction_s", 1.0),
     ratio_at_most("restore_s", 1.0),
+    ratio_at_most("new_member_s", 1.0),
 ];
 
 /// Measures all steps with `count` objects.
@@ -62,6 +64,7 @@ pub(crate) fn measure(bench: &mut Bench<'_>, count: u64) -> Result<Sample> {
     steps.read_newest(count)?;
     steps.update_and_read_older(&objects)?;
     steps.restore()?;
+    steps.add_member()?;
     Ok(steps.sample)
 }
 
@@ -145,6 +148,22 @@ impl Steps<'_, '_> {
         );
 
         Ok(fs::remove_dir_all(directory)?)
+    }
+
+    /// Adds a learner, and waits until it has all data.
+    fn add_member(&mut self) -> Result<()> {
+        let disk = self.bench.cluster.disk_bytes();
+        self.sample
+            .set("disk_mib", disk as f64 / f64::from(1 << 20));
+
+        let learner = self.bench.cluster.add_learner()?;
+        let cpu_before = self.bench.cluster.cpu_seconds()?;
+        let started = Instant::now();
+        self.bench.cluster.launch(learner)?;
+        self.bench.cluster.wait_for_data(learner)?;
+        let cpu = self.bench.cluster.cpu_seconds()? - cpu_before;
+        self.record("new_member", started, cpu);
+        Ok(())
     }
 
     fn time(&mut self, step: &str, requests: impl Future<Output = Result<()>>) -> Result<()> {

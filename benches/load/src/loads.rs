@@ -215,6 +215,13 @@ pub(crate) const LOADS: &[Load] = &[
         ..DEFAULT_LOAD
     },
     Load {
+        name: "kube-apiserver 1.34 starts on 300 000 ConfigMaps of 4 kB",
+        run: |bench| large_store::apiserver::measure(bench, 300_000),
+        goals: large_store::apiserver::GOALS,
+        members: 1..=1,
+        ..DEFAULT_LOAD
+    },
+    Load {
         name: "2 M objects of 4 kB (8 GB)",
         run: |bench| large_store::measure(bench, 2_000_000),
         goals: large_store::GOALS,

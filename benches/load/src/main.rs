@@ -86,6 +86,10 @@ struct Arguments {
     /// Only one of the targets: `etcd`, or `metastore` with its earlier version.
     #[arg(long)]
     target: Option<String>,
+    /// Stops the members after each load instead of killing them. Only then does a build for
+    /// profile-guided optimisation write its counts.
+    #[arg(long)]
+    stop_gracefully: bool,
     /// Where data directories are made.
     #[arg(long, default_value = ".")]
     data: PathBuf,
@@ -209,6 +213,10 @@ fn measure(
             measurement.commands.insert(target, command_line);
             let samples = measurement.samples.entry(target).or_default();
             samples.push(sample);
+
+            if arguments.stop_gracefully {
+                cluster.stop_members()?;
+            }
         }
     }
     Ok(measurement)

@@ -8,6 +8,7 @@ use futures::future::{try_join, try_join_all};
 use futures::{StreamExt, TryStreamExt, stream};
 use metastore_harness::requests::{IntoOp, get, put, txn, unchanged_since};
 use metastore_harness::{Clients, connect};
+use metastore_proto::etcdserverpb::PutRequest;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use rand::{RngExt, SeedableRng};
@@ -37,6 +38,16 @@ struct StoredObject {
 impl StoredObjects {
     /// Writes `count` objects in random order, so that neighbours in a list are far apart on disk.
     pub(super) async fn create(url: &str, count: u64) -> Result<Self> {
+        Self::create_with(url, count, |number, value| put(key(number), value)).await
+    }
+
+    /// Does the same as [`Self::create`]. `to_put` returns the put for the object with a number and
+    /// a content.
+    pub(super) async fn create_with(
+        url: &str,
+        count: u64,
+        to_put: fn(u64, Bytes) -> PutRequest,
+    ) -> Result<Self> {
         let clients = Clients::new(connect(url).await?);
         let mut generator = SmallRng::seed_from_u64(1);
         let text = compressible_text(&mut generator);
@@ -46,7 +57,7 @@ impl StoredObjects {
         let create = async |numbers: &[u64]| {
             let puts = numbers
                 .iter()
-                .map(|number| put(key(*number), value(&text, *number)).op());
+                .map(|number| to_put(*number, value(&text, *number)).op());
             let response = clients.kv.clone().txn(txn([], puts, [])).await?;
             let revision = response.into_inner().header.context("no header")?.revision;
             let created = numbers
