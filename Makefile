@@ -21,10 +21,14 @@ run:
 etcdctl:
 	@scripts/install-etcdctl.sh
 
-## build: build the optimised server binary, and print its path
+## build: build the optimised server binary, and print its path; PGO=1 builds the last commit as a release does, with a profile
 build:
+ifeq ($(PGO),1)
+	@release/member.sh
+else
 	@$(CARGO) build --release --package metastore
 	@. scripts/environment.sh && echo "$$CARGO_TARGET_DIR/release/metastore"
+endif
 
 ## crds: generate crds/, its copy in the operator's chart, docs/*/reference.md and the schema of charts/metastore from operator/crd
 crds:
@@ -215,7 +219,7 @@ site-layout:
 arm64:
 	@release/test-arm64.sh
 
-## reproduce: compile and pack a release twice, and compare the checksums
+## reproduce: compile and pack a release twice, and compare the checksums; RELEASE_PROFILE=<file> selects a published profile
 reproduce:
 	@release/reproduce.sh --compile
 
@@ -247,13 +251,17 @@ bench-huge:
 advisories:
 	@scripts/check-licenses.sh advisories
 
-## release: write binaries, packages, images and charts of the last commit to dist/, for x86-64 and arm64; without Docker
+## release: write binaries, packages, images and charts of the last commit to dist/, for x86-64 and arm64; without Docker. PGO=0 skips the training
 release:
 	@release/build.sh
 
 ## check-release: test every file in dist/, the binaries for arm64 in qemu
 check-release:
 	@release/check.sh
+
+## conformance-release: like conformance, with the member of this machine's archive in dist/
+conformance-release:
+	@release/conformance.sh
 
 ## publish: push the images and charts of dist/ to a registry
 publish:

@@ -1,8 +1,11 @@
 #!/usr/bin/env bash
 # Writes a release of the last commit to dist/, without Docker: archives, Debian and RPM packages, images, charts, a list of all
-# components (SBOM) and checksums. The build is reproducible as long as the Debian packages (base.sh) do not change.
+# components (SBOM) and checksums. The build is reproducible from the same profile (profile.sh), as long as the Debian
+# packages (base.sh) do not change.
 #   RELEASE_TARGETS    the architectures, by default "x86_64 aarch64". Must include the host's
 #   RELEASE_DIST       an empty output directory to use instead of dist/
+#   RELEASE_PROFILE    the published profile of this commit, with which the member for x86-64 is optimised instead of a new one
+#   PGO=0              compiles that member without a profile, in half the time
 #   RELEASE_PROGRAMS   for tests: a directory of prebuilt host binaries to package instead of compiling. It may
 #                      contain etcdctl
 #   RELEASE_BASE       a directory that base.sh has written for these binaries, so that no network is needed
@@ -62,6 +65,9 @@ collect_binaries() {
     # Test builds are large, because they contain debug information.
     if [ -n "${RELEASE_PROGRAMS:-}" ]; then strip --strip-debug "$scratch/$1/$binary"; fi
   done
+  if [ -f "$binaries/$MEMBER_PROFILE" ]; then
+    install --mode=644 "$binaries/$MEMBER_PROFILE" "$DIST/metastore-$VERSION-linux-$(debian_name "$1").profdata"
+  fi
   if [ -x "$binaries/etcdctl" ]; then cp "$binaries/etcdctl" "$scratch/$1/"; return; fi
   cache="$scratch/$1" GOARCH="$(debian_name "$1")" build_go "$root/tests/reference/etcd" etcdctl go.etcd.io/etcd/etcdctl/v3 "-s -w"
 }

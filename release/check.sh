@@ -3,6 +3,7 @@
 # compares the contents of archives, packages and images. Binaries for another architecture run in qemu, with 64 KiB pages on arm64.
 #   RELEASE_PROGRAMS   as for build.sh: test builds need a newer glibc, and do not embed their dependency list
 #   RELEASE_PLUGINS    as for build.sh: the release must have the archives for macOS and Windows
+#   PGO=0              as for build.sh: the release has no profile
 # With --build, the script only installs the packages that it needs for this machine's architecture.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
@@ -61,6 +62,9 @@ check_names() {
       echo "metastore-$version-etcd-v$etcd_version-linux-$architecture.tar.gz"
       echo "metastore_$version-1_$architecture.deb"
       echo "metastore-$version-1.$(rpm_name "$architecture").rpm"
+      if [ -z "${RELEASE_PROGRAMS:-}" ] && has_profile "$(rpm_name "$architecture")"; then
+        echo "metastore-$version-linux-$architecture.profdata"
+      fi
     done
     [ -z "${RELEASE_PLUGINS:-}" ] || printf "kubectl-metastore-$version-%s.tar.gz\n" "${!PLUGIN_TARGETS[@]}"
     printf '%s\n' SHA256SUMS metastore-operator.yaml "metastore-$version.cdx.json" \

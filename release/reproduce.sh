@@ -3,7 +3,7 @@
 # temporary directory.
 #   release/reproduce.sh             packages the host binaries of the last `make release` twice
 #   release/reproduce.sh --compile   also compiles them twice: the second time from scratch, in another directory
-# The variables of build.sh select architectures and binaries.
+# The variables of build.sh select architectures, binaries and the profile. Without RELEASE_PROFILE, the first build trains one.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 case "$*" in
@@ -20,6 +20,10 @@ trap 'rm -rf "$scratch"' EXIT
 RELEASE_DIST="$scratch/first" "$root/release/build.sh"
 mkdir "$scratch/temporary"
 (
+  # Two trainings never give the same counts.
+  for profile in "$scratch"/first/*.profdata; do
+    [ ! -f "$profile" ] || export RELEASE_PROFILE="$profile"
+  done
   umask 077
   export TZ=Asia/Shanghai TMPDIR="$scratch/temporary" CARGO_TARGET_DIR="$scratch/target"
   RELEASE_DIST="$scratch/second" "$root/release/build.sh"

@@ -4,6 +4,12 @@
 REPOSITORY=https://github.com/metastore-io/metastore
 REGISTRY="${RELEASE_REGISTRY:-ghcr.io/metastore-io}"
 DIST="$(realpath --canonicalize-missing "${RELEASE_DIST:-$root/dist}")"
+[[ "${PGO:-1}" = [01] ]] || die "PGO must be 0 or 1, not $PGO"
+if [ -n "${RELEASE_PROFILE:-}" ]; then
+  [ -f "$RELEASE_PROFILE" ] || die "RELEASE_PROFILE names no file: $RELEASE_PROFILE"
+  [ "${PGO:-1}" = 1 ] || die "RELEASE_PROFILE cannot be combined with PGO=0"
+  RELEASE_PROFILE="$(realpath "$RELEASE_PROFILE")"
+fi
 
 # Tools from PyPI, crates.io and conda-forge. Other tools written in Go have their versions in tools/go.mod.
 ZIG=0.15.2
@@ -16,6 +22,13 @@ GLIBC=2.28
 TEST_LIBRARIES=(libgcc-s1 libstdc++6)
 # The Rust targets of the kubectl plugin for other systems, by the names of their archives. .github/workflows/plugin.yaml compiles them.
 declare -A PLUGIN_TARGETS=([darwin-amd64]=x86_64-apple-darwin [darwin-arm64]=aarch64-apple-darwin [windows-amd64]=x86_64-pc-windows-msvc)
+# The name of the member's profile (profile.sh) among the binaries.
+MEMBER_PROFILE=metastore.profdata
+
+# has_profile ARCHITECTURE: whether the member is compiled with a profile. Training runs the member, so it needs an x86-64 machine.
+has_profile() {
+  [ "$1" = x86_64 ] && [ "${PGO:-1}" != 0 ] && { [ -n "${RELEASE_PROFILE:-}" ] || [ "$(uname -m)" = x86_64 ]; }
+}
 
 # debian_name ARCHITECTURE: prints Debian's name, which Go and container images use as well.
 debian_name() { case "$1" in x86_64) echo amd64 ;; aarch64) echo arm64 ;; *) die "there are no releases for $1" ;; esac; }

@@ -43,7 +43,7 @@ jobs:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           path: ${{ runner.temp }}/plugins
-      - run: make release check-release RELEASE_PLUGINS="$RUNNER_TEMP/plugins"
+      - run: make release check-release conformance-release RELEASE_PLUGINS="$RUNNER_TEMP/plugins"
 
       - name: Push images and charts
         env:
