@@ -4,9 +4,11 @@
 #   KEYS          number of keys, by default 10000000
 #   VALUE_BYTES   size of each value, by default 5000
 #   TMPDIR        directory for the data, which needs 170 GB by default
+# The variables of ../member.sh select the member.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/benches/member.sh"
 export KEYS="${KEYS:-10000000}" VALUE_BYTES="${VALUE_BYTES:-5000}"
 for number in "$KEYS" "$VALUE_BYTES"; do
   [[ "$number" =~ ^[1-9][0-9]*$ ]] || die "KEYS and VALUE_BYTES must be positive integers, not $number"
@@ -20,12 +22,10 @@ needed="$((2 * KEYS * pages * 4096 / (pages * 4096 / entry) / 10 ** 9 + 3))"
 free="$(df --output=avail --block-size=1GB "${TMPDIR:-/tmp}" | tail -n 1)"
 [ "$free" -ge "$needed" ] || die "${TMPDIR:-/tmp} has $((free)) GB free, and needs $needed; set TMPDIR, KEYS or VALUE_BYTES"
 
-"$root/scripts/cargo.sh" build --locked --release --package metastore
-commit="$(git -C "$root" rev-parse --short=12 HEAD)"
-[ -z "$(git -C "$root" status --porcelain -- . ':!docs' ':!*/results*')" ] || commit="$commit, changed"
+select_member
 output="$(mktemp)"
 trap 'rm -f "$output"' EXIT
-METASTORE_BIN="$CARGO_TARGET_DIR/release/metastore" "$root/tests/cluster/run.sh" --ignored --nocapture huge:: 2>&1 | tee "$output"
+"$root/tests/cluster/run.sh" --ignored --nocapture huge:: 2>&1 | tee "$output"
 with_commas() { sed -E ':again; s/([0-9])([0-9]{3})($|,)/\1,\2\3/; t again' <<<"$1"; }
 {
   echo "\`KEYS=$KEYS VALUE_BYTES=$VALUE_BYTES make bench-huge\` writes $(with_commas "$KEYS") keys with $(with_commas "$VALUE_BYTES") random bytes each to one member,"

@@ -4,12 +4,12 @@
 #   NODES          number of nodes, by default 1000
 #   PODS           number of pods, a multiple of 50, by default 5000
 #   RUNS           number of runs with each store, by default 5
-#   METASTORE_BIN  the binary to measure (or METASTORE); built from this checkout if unset
-#   COMMIT         the commit of that binary, for the page
 #   OUTPUT         another directory for results.json and its page; the manual is then not changed
+# The variables of ../member.sh select the member; METASTORE is another name for METASTORE_BIN.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/benches/member.sh"
 lab="$root/tests/kubernetes/lab"
 nodes="${NODES:-1000}" pods="${PODS:-5000}" runs="${RUNS:-5}" output="${OUTPUT:-$here}"
 DEPLOYMENTS=50 ZONES=5 IDLE_SECONDS=60
@@ -55,14 +55,8 @@ check_options() {
 build() {
   binaries="$("$lab/build.sh" kwok)"
   etcd="$("$root/tests/reference/build.sh")/etcd"
-  metastore="${METASTORE_BIN:-${METASTORE:-}}" commit="${COMMIT:-unknown}"
-  if [ -n "$metastore" ]; then
-    [ -x "$metastore" ] || die "METASTORE_BIN must be an executable file, but $metastore is not"
-    return
-  fi
-  "$root/scripts/cargo.sh" build --locked --release --package metastore
-  metastore="$CARGO_TARGET_DIR/release/metastore" commit="$(git -C "$root" rev-parse --short=12 HEAD)"
-  [ -z "$(git -C "$root" status --porcelain -- . ':!docs' ':!*/results*')" ] || commit="$commit, changed"
+  METASTORE_BIN="${METASTORE_BIN:-${METASTORE:-}}"
+  select_member
 }
 
 # measure STORE: applies the load to a new control plane with this store, and adds the values to $LAB/STORE.samples.
@@ -92,7 +86,7 @@ measure() {
 
 start_control_plane() {
   local binary="$etcd" clients="https://$NODE:2379" peers="https://$NODE:2380" file configuration=()
-  [ "$1" = etcd ] || binary="$metastore"
+  [ "$1" = etcd ] || binary="$METASTORE_BIN"
   start store "$binary" --name=store --data-dir="$LAB/run/data" "${store_flags[@]}" \
     --{,peer-}cert-file="$LAB/pki/store.crt" --{,peer-}key-file="$LAB/pki/store.key" --{,peer-}trusted-ca-file="$LAB/pki/ca.crt" \
     --listen-client-urls="$clients" --advertise-client-urls="$clients" \

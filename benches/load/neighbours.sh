@@ -1,20 +1,18 @@
 #!/usr/bin/env bash
 # Measures what the load of one client does to another one, and writes docs/performance/neighbours.md. Needs root.
 # --usage adds the row with 10 M keys. With other arguments of the load generator (--only, --runs, --target, --scale), it only prints the table.
-#   METASTORE_BIN   a member that is already built
-#   LOAD_BIN        a load generator that is already built
+# The variables of ../member.sh select the member. LOAD_BIN selects a load generator that is already built.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/benches/member.sh"
 etcd="$("$root/tests/reference/build.sh")/etcd"
-[ -n "${METASTORE_BIN:-}" ] || "$root/scripts/cargo.sh" build --locked --release --package metastore
+select_member
 [ -n "${LOAD_BIN:-}" ] || "$root/scripts/cargo.sh" build --locked --release --package metastore-load
-commit="$(git -C "$root" rev-parse --short=12 HEAD)"
-[ -z "$(git -C "$root" status --porcelain -- . ':!docs' ':!*/results*')" ] || commit="$commit, changed"
 work="$(mktemp -d "${TMPDIR:-/tmp}/metastore-load.XXXXXX")"
 trap 'rm -rf "$work"' EXIT
 "${LOAD_BIN:-$CARGO_TARGET_DIR/release/metastore-load}" --neighbours --etcd "$etcd" \
-  --metastore "${METASTORE_BIN:-$CARGO_TARGET_DIR/release/metastore}" --data "$work" "$@" | tee "$work/table.md"
+  --metastore "$METASTORE_BIN" --data "$work" "$@" | tee "$work/table.md"
 case "$*" in '' | --usage) ;; *) exit 0 ;; esac
 
 memory="$(awk '/^MemTotal/ { printf "%.0f", $2 / 2 ^ 20 }' /proc/meminfo)"

@@ -1,19 +1,17 @@
 #!/usr/bin/env bash
 # Measures consistent lists of kube-apiserver on etcd and on MetaStore, and writes docs/performance/reads.md.
-#   METASTORE_BIN          a member that is already built
+# The variables of ../member.sh select the member.
 #   METASTORE_KUBERNETES   the version of kube-apiserver: 1.34, 1.38, or by default 1.37
 #   BASELINE_BIN           another build of MetaStore to compare with; the table is then only printed
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
+. "$root/benches/member.sh"
 . "$root/scripts/packages.sh"
 etcd="$("$root/tests/reference/build.sh")/etcd"
 export METASTORE_KUBERNETES="${METASTORE_KUBERNETES:-1.37}"
 kubernetes="$("$root/tests/apiserver/build.sh" "$METASTORE_KUBERNETES")"
-[ -n "${METASTORE_BIN:-}" ] || "$root/scripts/cargo.sh" build --locked --release --package metastore
-export METASTORE_BIN="${METASTORE_BIN:-$CARGO_TARGET_DIR/release/metastore}"
-commit="$(git -C "$root" rev-parse --short=12 HEAD)"
-[ -z "$(git -C "$root" status --porcelain -- . ':!docs' ':!*/results*')" ] || commit="$commit, changed"
+select_member
 table="$("$root/scripts/cargo.sh" test "${server_packages[@]}" --test reads)"
 echo "$table"
 [ -z "${BASELINE_BIN:-}" ] || exit 0
