@@ -128,8 +128,8 @@ fn send_snapshot(node: &Node, sender: PartSender) -> anyhow::Result<()> {
     let state = node.store().snapshot()?;
     // The revision is read after the snapshot was taken, so it is at least that of the snapshot.
     let max_revision = Some(node.store().revision());
-    // This reads all records. So no older backup is deleted to make room for a snapshot that would
-    // fail at a damaged one.
+    // This reads all records, so a damaged one is found before any part of the file is written. A
+    // client waits for its snapshot, but nobody waits for this one.
     let export = Export::new(state, &|| !sender.cancel.is_cancelled())?;
     sender.send(Part::Start {
         bytes: export.bytes(),
