@@ -345,8 +345,8 @@ impl ResponseShare {
     /// Runs `read` on a thread for blocking work, when it is this connection's turn: no other large
     /// read of the connection runs, and one of the member's threads for large reads is free.
     ///
-    /// If that is now, the read starts before this function returns. A task would start it only after
-    /// the caller's own task has yielded, so a list could not be read while it is sent.
+    /// If that is now, the read starts before this function returns. A task would start it only
+    /// after the caller's own task has yielded, so a list could not be read while it is sent.
     ///
     /// Otherwise a separate task waits for the turn. The caller cannot do that itself: a stream is
     /// not polled as long as its client does not read, so it could hold a turn without using it.
@@ -388,8 +388,8 @@ struct ReadTurn {
 }
 
 impl ReadTurn {
-    /// Takes the turn if it is free. This overtakes no read that waits, because a semaphore passes a
-    /// returned permit directly to the first of those.
+    /// Takes the turn if it is free. This overtakes no read that waits, because a semaphore passes
+    /// a returned permit directly to the first of those.
     fn try_take(own: &Arc<Semaphore>, all: &Arc<Semaphore>) -> Option<Self> {
         Some(Self {
             _own: own.clone().try_acquire_owned().ok()?,

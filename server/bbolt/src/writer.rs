@@ -182,8 +182,8 @@ impl<'w, W: Write> BucketWriter<'w, W> {
     }
 
     /// Makes each leaf keep room for one entry that has a key of `key_bytes` and no value. Such an
-    /// entry then does not change the size of the file or its [`FileHeader`], unless it is the first
-    /// of the bucket. So a caller can determine both without knowing where that entry is.
+    /// entry then does not change the size of the file or its [`FileHeader`], unless it is the
+    /// first of the bucket. So a caller can determine both without knowing where that entry is.
     ///
     /// The caller must call this before the first [`Self::put`].
     pub fn reserve_entry_without_value(&mut self, key_bytes: usize) {

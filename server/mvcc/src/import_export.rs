@@ -104,9 +104,9 @@ impl Snapshot {
         }
     }
 
-    /// Visits the sizes of the records in the order of their revisions. It reads the keyspace `Meta`,
-    /// which has no values and is much smaller. The empty record of a raised revision has no row
-    /// there, and is not visited.
+    /// Visits the sizes of the records in the order of their revisions. It reads the keyspace
+    /// `Meta`, which has no values and is much smaller. The empty record of a raised revision has
+    /// no row there, and is not visited.
     ///
     /// # Errors
     /// Fails if the engine fails or a row is invalid.

@@ -62,8 +62,8 @@ impl Export {
         })
     }
 
-    /// Does the same as [`Self::new`] much faster, because it reads the sizes of the records instead
-    /// of the records. So a damaged record is found only by [`Self::write`].
+    /// Does the same as [`Self::new`] much faster, because it reads the sizes of the records
+    /// instead of the records. So a damaged record is found only by [`Self::write`].
     pub fn from_record_sizes(
         snapshot: Snapshot,
         should_continue: &dyn Fn() -> bool,

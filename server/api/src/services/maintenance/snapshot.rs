@@ -70,8 +70,8 @@ impl MaintenanceService {
             })
         });
 
-        // If the data cannot be read, the thread announces no file, or ends before the checksum. Its
-        // result then contains the error.
+        // If the data cannot be read, the thread announces no file, or ends before the checksum.
+        // Its result then contains the error.
         if let Ok(file) = announced.await {
             tracing::info!(
                 total_bytes = file.bytes,
