@@ -104,6 +104,18 @@ fn files_of_a_killed_build_are_replaced() {
 }
 
 #[test]
+fn write_test_of_a_killed_build_is_removed() {
+    let (_root, data) = new_location_with_log();
+    let staging = staged_log_path(data.log_directory.as_ref().expect("a log directory"));
+    fs::create_dir(&staging).expect("created");
+    fs::write(staging.join(directory::WRITE_TEST_FILE), "").expect("written");
+
+    partially_built(&data).finish().expect("finished");
+
+    assert!(!staging.exists());
+}
+
+#[test]
 fn log_directory_can_be_inside_the_data_directory() {
     let (_root, mut data) = new_location();
     data.log_directory = Some(data.directory.join("log"));
