@@ -25,4 +25,4 @@ def caption: {
     | "| \(if $figure == $load.names[0] then $load.key else "" end) | \($figure | caption) | \(join(" | ")) |"),
   "",
   ($selected | map(.value)
-    | "Runs with each store: \(map(.samples.etcd | length) | unique | map(tostring) | join(" or ")). Commit: \(map(.commit) | unique | join("; ")).")
+    | "Runs with each store: \(map(.samples.etcd | length) | [min, max] | unique | map(tostring) | join(" to ")). Commit: \(map(.commit) | unique | join("; ")).")
