@@ -54,9 +54,10 @@ compile_counting_member() (
 )
 
 # check_profile PROFILE LOG: fails if the profile was trained on other code. The compiler ignores the counts of a function that has
-# changed, with a warning, and those of a function with another name, silently. The names depend on the versions of compiler and crates.
+# changed, with a warning, and those of a function with another name, silently. The names depend on the versions of compiler and crates,
+# and on the path of cargo-auditable in the cache.
 check_profile() {
-  local advice="it is from another commit, compiler or directory; without RELEASE_PROFILE, the build trains a new one" known
+  local advice="it is from another commit, compiler or METASTORE_CACHE; without RELEASE_PROFILE, the build trains a new one" known
   ! grep -q "hash mismatch" "$2" || die "functions differ from those in the profile $1: $advice"
 
   known="$(comm -12 \

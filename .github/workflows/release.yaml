@@ -27,7 +27,11 @@ jobs:
       packages: write # images and charts
       id-token: write # signatures with the identity of this workflow instead of a key
       attestations: write
+    env:
+      # The names of symbols depend on this path, and so do the profile and the checksums. CONTRIBUTING.md tells others to use the same one.
+      METASTORE_CACHE: /opt/metastore-release
     steps:
+      - run: sudo install --directory --owner="$USER" "$METASTORE_CACHE"
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
