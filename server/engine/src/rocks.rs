@@ -43,7 +43,6 @@ use database::{
 };
 use parts::Parts;
 use read::{RocksReader, RocksSnapshot};
-use reclaim::Leftovers;
 use sst_merger::SstMerger;
 
 /// Maximum number of bytes that RocksDB adds to an operation: kind, column family and two lengths.
@@ -302,9 +301,6 @@ impl Engine for RocksEngine {
     ) -> Result<(), Error> {
         self.flush()?;
         reclaim::reclaim(self.db(), progress)?;
-        if reclaim::drop_leftover_tombstones(self.db(), &|| false) == Leftovers::WaitForSnapshot {
-            self.merger.request_check();
-        }
         sst_merger::merge_small_ssts(self.db(), &|| false);
         Ok(())
     }
@@ -496,92 +492,6 @@ mod tests {
             tombstones.push(tables.iter().map(|table| table.num_deletions).sum::<u64>());
         }
         assert_eq!(tombstones[30..], [31, 0]);
-    }
-
-    /// Returns an engine with one file of 100 records in the last level, which RocksDB has only
-    /// moved there.
-    fn engine_with_moved_records(folder: &Path) -> RocksEngine {
-        let engine = RocksEngine::open(folder, &Options::default()).unwrap();
-        let mut batch = Batch::new();
-        for key in 0..100u8 {
-            batch.put(Keyspace::Record, &[key], b"value");
-        }
-        engine.write(&batch).unwrap();
-        defragment(&engine);
-        engine
-    }
-
-    fn defragment(engine: &RocksEngine) {
-        let progress = |_| ControlFlow::Continue(());
-        engine.reclaim_space(&progress).unwrap();
-    }
-
-    /// Deletes half of the records and defragments, while the returned snapshot can read them.
-    fn delete_below_a_snapshot(engine: &RocksEngine) -> Box<dyn EngineSnapshot> {
-        let snapshot = engine.snapshot().unwrap();
-        let mut batch = Batch::new();
-        for key in 0..50u8 {
-            batch.delete(Keyspace::Record, &[key]);
-        }
-        engine.write(&batch).unwrap();
-        defragment(engine);
-        assert_eq!(stored_values(engine), 100);
-        snapshot
-    }
-
-    /// Returns the number of values in the SST files, including deleted ones.
-    fn stored_values(engine: &RocksEngine) -> u64 {
-        let records = reclaim::measure_records(engine.db(), 0).unwrap();
-        records.value_bytes / b"value".len() as u64
-    }
-
-    #[test]
-    fn the_end_of_a_snapshot_rewrites_no_records() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = engine_with_moved_records(folder.path());
-        let names = || -> Vec<String> {
-            let options = rocksdb::WaitForCompactOptions::default();
-            engine.db().wait_for_compact(&options).unwrap();
-            let tables = engine.db().live_files().unwrap();
-            tables.into_iter().map(|table| table.name).collect()
-        };
-        let before = names();
-
-        // RocksDB would rewrite the files that are older than the latest write.
-        let mut batch = Batch::new();
-        batch.put(Keyspace::System, b"key", b"value");
-        engine.write(&batch).unwrap();
-        drop(engine.snapshot().unwrap());
-        assert_eq!(names(), before);
-    }
-
-    #[test]
-    fn a_defragmentation_below_a_snapshot_frees_the_space_after_its_end() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = engine_with_moved_records(folder.path());
-        let snapshot = delete_below_a_snapshot(&engine);
-        assert!(snapshot.get(Keyspace::Record, &[0]).unwrap().is_some());
-
-        drop(snapshot);
-        let since = std::time::Instant::now();
-        while stored_values(&engine) != 50 {
-            assert!(since.elapsed().as_secs() < 120, "the deleted rows remain");
-            std::thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    #[test]
-    fn a_defragmentation_frees_the_space_that_a_snapshot_held_before_a_restart() {
-        let folder = tempfile::tempdir().unwrap();
-        let engine = engine_with_moved_records(folder.path());
-        let snapshot = delete_below_a_snapshot(&engine);
-        drop(engine);
-        drop(snapshot);
-
-        let engine = RocksEngine::open(folder.path(), &Options::default()).unwrap();
-        assert_eq!(stored_values(&engine), 100);
-        defragment(&engine);
-        assert_eq!(stored_values(&engine), 50);
     }
 
     #[test]

@@ -137,10 +137,7 @@ pub(super) fn db_options(options: &Options, memtables: &WriteBufferManager) -> R
 }
 
 pub(super) fn cf_options(options: &Options, cache: &Cache, space: Keyspace) -> Rocks {
-    let mut rocks = match space {
-        Keyspace::Record => without_rewrites_after_snapshots(),
-        Keyspace::Meta | Keyspace::System => Rocks::default(),
-    };
+    let mut rocks = Rocks::default();
     rocks.set_write_buffer_size(write_buffer_bytes(options));
     rocks.set_arena_block_size(ARENA_BLOCK_BYTES.min(write_buffer_bytes(options) / 8));
     rocks.set_max_write_buffer_number(WRITE_BUFFERS);
@@ -161,17 +158,6 @@ pub(super) fn cf_options(options: &Options, cache: &Cache, space: Keyspace) -> R
     rocks.set_soft_pending_compaction_bytes_limit(0);
     rocks.set_hard_pending_compaction_bytes_limit(0);
     rocks
-}
-
-/// Returns RocksDB's default options, except that the end of a snapshot starts no compaction.
-///
-/// By default RocksDB then rewrites each file that it has only moved to the last level, even one
-/// without tombstones, so that every value is written twice. It has no switch for that, but a delay
-/// in seconds. `reclaim::drop_leftover_tombstones` rewrites the files that need it.
-fn without_rewrites_after_snapshots() -> Rocks {
-    Rocks::default()
-        .get_options_from_string(format!("bottommost_file_compaction_delay={}", u32::MAX))
-        .expect("RocksDB knows this option")
 }
 
 fn level0_trigger(options: &Options, space: Keyspace) -> u32 {

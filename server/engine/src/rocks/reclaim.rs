@@ -22,17 +22,6 @@ const MIN_TOMBSTONES: u64 = 200_000;
 /// Reclaiming is worth the work only if at least one in this number of entries is a tombstone.
 const ENTRIES_PER_TOMBSTONE: u64 = 4;
 
-/// RocksDB has seven levels by default, and fills them from the last one.
-const LAST_LEVEL: usize = 6;
-
-/// What [`drop_leftover_tombstones`] leaves to a later call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Leftovers {
-    None,
-    /// An open snapshot may still read deleted rows, so there may be more to drop after its end.
-    WaitForSnapshot,
-}
-
 /// A key range of a keyspace, including both ends. If `to` is `None`, the range includes the last
 /// key.
 #[derive(Debug, PartialEq, Eq)]
@@ -85,79 +74,22 @@ pub(super) fn reclaim(
     Ok(())
 }
 
-/// Rewrites the files of `Record` in the last level that contain tombstones, until `is_stopping`
-/// returns true. A compaction leaves tombstones there, with their rows, if a snapshot can still
-/// read those rows. Errors are ignored here: RocksDB returns them again at the next write or flush.
-pub(super) fn drop_leftover_tombstones(db: &DB, is_stopping: &dyn Fn() -> bool) -> Leftovers {
-    let family = column_family(db, Keyspace::Record);
-    let mut options = CompactOptions::default();
-    options.set_exclusive_manual_compaction(false);
-    options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-
-    let mut done_until = None;
-    while !is_stopping() {
-        if number_property(db, properties::NUM_SNAPSHOTS) > 0 {
-            return Leftovers::WaitForSnapshot;
-        }
-
-        // The files are listed each time, because a compaction can also rewrite adjacent ones.
-        let files = db.live_files().unwrap_or_default();
-        let last_level = properties::aggregated_table_properties_at_level(LAST_LEVEL);
-        let sums = db.property_value_cf(family, &last_level).ok().flatten();
-        let tombstones = sums.and_then(|sums| parse_sum(&sums, "# deletions="));
-        let next = next_file_with_leftovers(&files, tombstones.unwrap_or(0), done_until.as_deref());
-        let Some((from, to)) = next else {
-            break;
-        };
-
-        db.compact_range_cf_opt(family, Some(from), Some(to), &options);
-        done_until = Some(to.to_vec());
-    }
-    Leftovers::None
-}
-
-/// Returns the first and the last key of the next file for [`drop_leftover_tombstones`].
-/// `tombstones` is their number in the whole last level. Files that end at or before the key
-/// `done_until` are skipped, so a failed compaction is not repeated.
-fn next_file_with_leftovers<'a>(
-    files: &'a [LiveFile],
-    tombstones: u64,
-    done_until: Option<&[u8]>,
-) -> Option<(&'a [u8], &'a [u8])> {
-    let last_level = files.iter().filter(|file| {
-        file.column_family_name == column_family_name(Keyspace::Record)
-            && usize::try_from(file.level) == Ok(LAST_LEVEL)
-    });
-
-    // A file from before the last start can be listed without its counts, as if it were empty. If
-    // the other files do not account for all tombstones, any such file may contain the rest.
-    let counted: u64 = last_level.clone().map(|file| file.num_deletions).sum();
-    last_level
-        .filter(|file| file.num_deletions > 0 || (file.num_entries == 0 && counted < tombstones))
-        .filter_map(|file| Some((file.start_key.as_deref()?, file.end_key.as_deref()?)))
-        .filter(|(_, to)| done_until.is_none_or(|done| *to > done))
-        .min()
-}
-
-/// Returns the number and size of the records in the SST files.
+/// Returns the number and size of the records in the SST files. It parses RocksDB's sums of the
+/// files' properties, which look like `# entries=7; # deletions=2; raw value size=512; …`.
 pub(super) fn measure_records(db: &DB, file_bytes: u64) -> Option<StoredRecords> {
     let family = column_family(db, Keyspace::Record);
-    let sums = db
+    let text = db
         .property_value_cf(family, properties::AGGREGATED_TABLE_PROPERTIES)
         .ok()??;
-    let number = |name| parse_sum(&sums, name);
+    let number = |name: &str| -> Option<u64> {
+        let value = text.split("; ").find_map(|part| part.strip_prefix(name));
+        value?.parse().ok()
+    };
     Some(StoredRecords {
         rows: number("# entries=")?.saturating_sub(number("# deletions=")?),
         value_bytes: number("raw value size=")?,
         file_bytes,
     })
-}
-
-/// Returns the number after `name` in RocksDB's sums of the files' properties, which look like
-/// `# entries=7; # deletions=2; raw value size=512; …`.
-fn parse_sum(sums: &str, name: &str) -> Option<u64> {
-    let value = sums.split("; ").find_map(|part| part.strip_prefix(name));
-    value?.parse().ok()
 }
 
 /// Returns whether there are so many tombstones that their rows should be deleted now. RocksDB
@@ -207,11 +139,10 @@ fn ranges(space: Keyspace, files: &[LiveFile]) -> Vec<Range> {
 }
 
 fn background_errors(db: &DB) -> u64 {
-    number_property(db, properties::BACKGROUND_ERRORS)
-}
-
-fn number_property(db: &DB, name: &properties::PropName) -> u64 {
-    db.property_int_value(name).ok().flatten().unwrap_or(0)
+    db.property_int_value(properties::BACKGROUND_ERRORS)
+        .ok()
+        .flatten()
+        .unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -259,28 +190,6 @@ mod tests {
                 ..range(&[], None)
             }]
         );
-    }
-
-    #[test]
-    fn only_files_that_can_contain_leftover_tombstones_are_rewritten() {
-        let mut files = [
-            table(1, 6, 100, 0),
-            table(2, 5, 100, 7),
-            table(3, 6, 0, 0),
-            table(4, 6, 100, 7),
-        ];
-        let next = |files: &[LiveFile], tombstones, done_until| {
-            next_file_with_leftovers(files, tombstones, done_until).map(|(from, _)| from[0])
-        };
-        assert_eq!(next(&files, 7, None), None);
-
-        for file in &mut files {
-            file.column_family_name = column_family_name(Keyspace::Record).to_owned();
-        }
-        assert_eq!(next(&files, 7, None), Some(4));
-        assert_eq!(next(&files, 8, None), Some(3));
-        assert_eq!(next(&files, 8, Some(&[3, 9])), Some(4));
-        assert_eq!(next(&files, 8, Some(&[4, 9])), None);
     }
 
     #[test]

@@ -5,30 +5,25 @@
 //! Each flush creates one SST file in each column family. The rows are appended in order, so
 //! RocksDB moves these files to lower levels without ever merging them. This thread merges adjacent
 //! small files, about one full-size file's worth at a time, and never rewrites files of full size.
-//! If many rows were deleted, it also reclaims their disk space. Space that an open snapshot holds
-//! is reclaimed soon after the last snapshot has ended, even if nothing is flushed any more.
+//! If many rows were deleted, it also reclaims their disk space.
 
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile};
 
 use super::database::{Database, column_family, column_family_name};
 use super::options::TARGET_SST_BYTES;
-use super::reclaim::{self, Leftovers};
+use super::reclaim;
 use crate::Keyspace;
 
 /// Number of flushes between two checks.
 const FLUSHES_PER_CHECK: u32 = 16;
-
-/// How often the thread looks whether the snapshots have ended that keep it from reclaiming space.
-const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// An SST file below this size counts as small.
 const SMALL_SST_BYTES: usize = TARGET_SST_BYTES / 4;
@@ -77,7 +72,6 @@ impl SstMerger {
             .spawn(move || {
                 while receiver.recv().is_ok() {
                     merge_once(&database.db, &stop);
-                    reclaim_after_snapshots(&database.db, &stop, &receiver);
                 }
             })?;
         Ok((sender, thread))
@@ -86,13 +80,10 @@ impl SstMerger {
     /// Counts a flush, and wakes the thread if a check is due.
     pub(super) fn on_flush(&self) {
         let flushes = self.flushes.fetch_add(1, Ordering::Relaxed) + 1;
-        if flushes.is_multiple_of(FLUSHES_PER_CHECK) {
-            self.request_check();
+        if !flushes.is_multiple_of(FLUSHES_PER_CHECK) {
+            return;
         }
-    }
 
-    /// Wakes the thread for a check, and starts it first if necessary.
-    pub(super) fn request_check(&self) {
         let mut thread = self.thread.lock();
         if thread.is_none() {
             // After a failure, the next check tries again.
@@ -132,19 +123,6 @@ fn merge_once(db: &DB, is_stopping: &AtomicBool) {
         });
     }
     merge_small_ssts(db, &|| is_stopping.load(Ordering::Relaxed));
-}
-
-/// Drops the tombstones that compactions have left because of snapshots. Waits for the end of those
-/// snapshots, and meanwhile makes the checks that `requests` asks for.
-fn reclaim_after_snapshots(db: &DB, is_stopping: &AtomicBool, requests: &Receiver<()>) {
-    let should_stop = || is_stopping.load(Ordering::Relaxed);
-    while reclaim::drop_leftover_tombstones(db, &should_stop) == Leftovers::WaitForSnapshot {
-        match requests.recv_timeout(SNAPSHOT_POLL_INTERVAL) {
-            Ok(()) => merge_once(db, is_stopping),
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return,
-        }
-    }
 }
 
 /// Merges the small files of all column families until `is_stopping` returns true.
