@@ -279,15 +279,6 @@ impl StagedDataDir {
                 fs::remove_dir_all(&path).with_context(|| format!("clear {}", path.display()))?;
             }
         }
-
-        // A run that was killed just after it had created the log's staging directory has left this
-        // file, with which that directory could not be removed at the end.
-        if let Some(log) = &self.log {
-            let probe = log.directory.join(directory::WRITE_TEST_FILE);
-            if probe.exists() {
-                fs::remove_file(&probe).with_context(|| format!("clear {}", probe.display()))?;
-            }
-        }
         Ok(())
     }
 

@@ -132,6 +132,10 @@ fn interrupted_rename_of_the_log_is_finished() {
     let member = data.directory.join("member");
     fs::rename(staged.path.join("member"), member).expect("renamed");
     kill(staged);
+    // An earlier build, which was killed during its write test, has left this file.
+    let staging = root.path().join("log.restoring");
+    fs::write(staging.join(directory::WRITE_TEST_FILE), "").expect("written");
+
     for _ in 0..2 {
         finish_interrupted_rename(&data).expect("settled");
         assert_eq!(names(root.path()), ["a.etcd", "log"]);

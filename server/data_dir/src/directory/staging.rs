@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use metastore_engine::sync_parent;
 
-use super::Location;
+use super::{Location, WRITE_TEST_FILE};
 
 /// The subdirectory in which a data directory is built.
 pub(crate) const STAGING_DIR: &str = "restoring";
@@ -71,7 +71,7 @@ fn move_files_into(log: &Path) -> io::Result<()> {
         fs::remove_dir(&built)?;
     }
 
-    fs::remove_dir(&staging)?;
+    remove_staged_log_path(&staging)?;
     sync_parent(&staging)
 }
 
@@ -81,6 +81,16 @@ fn move_directory_to(log: &Path) -> io::Result<()> {
     if staging.join(LOG).exists() {
         fs::rename(staging.join(LOG), log)?;
     }
-    fs::remove_dir(staging)?;
+    remove_staged_log_path(&staging)?;
     sync_parent(log)
+}
+
+/// Removes the directory of [`staged_log_path`] after the log has left it. A build that was killed
+/// just after it had created the directory has left the file of its write test there.
+fn remove_staged_log_path(staging: &Path) -> io::Result<()> {
+    let probe = staging.join(WRITE_TEST_FILE);
+    if probe.exists() {
+        fs::remove_file(probe)?;
+    }
+    fs::remove_dir(staging)
 }
