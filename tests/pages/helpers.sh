@@ -58,11 +58,13 @@ make_leader() {
 }
 
 # wait_for_storage_version: waits until the new etcd on this host has recorded its storage version,
-# which can take some seconds after the first election. Until then its snapshots have none.
+# which can take some seconds after the first election. Until then its snapshots have none, and its
+# status has none or the guess 3.5.0.
 wait_for_storage_version() (
   # shellcheck disable=SC1091 # the file is on the hosts
   . /etc/etcd/etcdctl.env
-  wait_until prints '"storageVersion":"3' etcdctl_at "$HOSTNAME" endpoint status -w json >/dev/null 2>&1
+  wait_until prints '"storageVersion":"3\.7\.' \
+    etcdctl_at "$HOSTNAME" endpoint status -w json >/dev/null 2>&1
 )
 
 # set_variable NAME VALUE [FILE]: sets a variable in /etc/default/metastore, or in the file.
