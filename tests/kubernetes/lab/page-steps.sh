@@ -230,9 +230,9 @@ newest_scheduled_backup() {
   echo "{ clusterName: orders, before: \"$(date --date "$(time_before_mistake)" +%FT%TZ)\" }"
 }
 
-# expect_the_backup [CLUSTER]: the cluster has the data from before `make_a_mistake`.
+# The cluster has the data from before `make_a_mistake`.
 expect_the_backup() {
-  connect "$@"
+  connect
   has_value greeting hello
   has_value /orders/1 ""
 }
