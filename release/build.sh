@@ -5,7 +5,7 @@
 #   RELEASE_TARGETS    the architectures, by default "x86_64 aarch64". Must include the host's
 #   RELEASE_DIST       an empty output directory to use instead of dist/
 #   RELEASE_PROFILE    the published profile of this commit, with which the member for x86-64 is optimised instead of a new one
-#   PGO=0              compiles that member without a profile, in half the time
+#   PGO=0              compiles that member without a profile, which saves the training and one build
 #   RELEASE_PROGRAMS   for tests: a directory of prebuilt host binaries to package instead of compiling. It may
 #                      contain etcdctl
 #   RELEASE_BASE       a directory that base.sh has written for these binaries, so that no network is needed
