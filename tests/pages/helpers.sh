@@ -38,6 +38,10 @@ address() {
   echo "10.0.0.${host#m}"
 }
 
+# etcdctl gives a login only two seconds by default. On a busy machine, the check of the password
+# can take longer. The variable is not exported, because the commands of `metastore` read it, too.
+etcdctl() { ETCDCTL_DIAL_TIMEOUT=1m command etcdctl "$@"; }
+
 # etcdctl_at HOST ARGUMENT...: runs etcdctl with only this member as its endpoint.
 etcdctl_at() {
   ETCDCTL_ENDPOINTS="https://$(address "$1"):2379" etcdctl "${@:2}"
