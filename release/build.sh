@@ -15,21 +15,27 @@ set -euo pipefail
 . "$root/scripts/go.sh"
 . "$root/release/settings.sh"
 . "$root/release/archive.sh"
+. "$root/release/cache.sh"
 cd "$root"
 cache="$METASTORE_CACHE/release"
 helm="$METASTORE_CACHE/kubernetes/programs/helm"
 read -ra targets <<<"${RELEASE_TARGETS:-x86_64 aarch64}"
 VERSION="$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml)"
 etcd_version="$(sed -n 's/^pub const ETCD: &str = "\(.*\)";/\1/p' server/src/version.rs)"
-SOURCE_DATE_EPOCH="$(git log -1 --format=%ct)" || die "a release needs the Git repository, for the date of its last commit"
-export VERSION SOURCE_DATE_EPOCH REPOSITORY
-commit="$(git rev-parse HEAD)"
+commit="$(git rev-parse HEAD)" || die "a release needs the Git repository, for its last commit"
+SOURCE_DATE_EPOCH="$(git log -1 --format=%ct "$commit")"
+export VERSION SOURCE_DATE_EPOCH REPOSITORY RELEASE_COMMIT="$commit"
 scratch="$(mktemp -d)"
 trap 'rm -rf "$scratch"' EXIT
 umask 022
 
 main() {
   [[ " ${targets[*]} " == *" $(uname -m) "* ]] || die "RELEASE_TARGETS needs $(uname -m): its binary writes the shell completions and the man pages"
+  if [ -z "${RELEASE_PROGRAMS:-}" ]; then
+    check_build_paths
+    lock_cache
+  fi
+  check_head
   if [ -z "${RELEASE_DIST:-}" ]; then rm -rf "$DIST"; fi
   mkdir -p "$DIST"
   [ -z "$(ls -A "$DIST")" ] || die "RELEASE_DIST is not an empty directory: $DIST"
@@ -40,7 +46,10 @@ main() {
   # Install the tools first, so that a failure is reported before the long compilation.
   release/install-tools.sh
   [ -z "${RELEASE_PLUGINS:-}" ] || write_other_plugins
-  for target in "${targets[@]}"; do collect_binaries "$target"; done
+  for target in "${targets[@]}"; do
+    collect_binaries "$target"
+    check_head
+  done
   write_completions
   "$scratch/$(uname -m)/metastore" help --man-pages "$scratch/man"
   gzip --best --no-name "$scratch"/man/*.1
@@ -49,8 +58,16 @@ main() {
   write_images
   write_charts
   write_sbom
+  check_head
   (cd "$DIST" && sha256sum -- * >"$scratch/SHA256SUMS" && mv "$scratch/SHA256SUMS" .)
   say "the release $VERSION is in $DIST"
+}
+
+# check_head: fails if HEAD has moved. The binaries are compiled from $commit, but charts, licences and other files are read from the
+# work tree. Prebuilt binaries belong to no commit.
+check_head() {
+  [ -z "${RELEASE_PROGRAMS:-}" ] || return 0
+  [ "$(git rev-parse HEAD)" = "$commit" ] || die "HEAD has moved from ${commit:0:12} during the build; the release would mix two commits"
 }
 
 # collect_binaries TARGET: copies the binaries of an architecture to $scratch/TARGET, and writes their licences.

@@ -35,7 +35,7 @@ train() {
 
   say "training: the member runs the loads of Kubernetes"
   rm -rf "$counts" "$1" "$1.inputs"
-  "$root/release/train.sh" "$(member_path training)" >&2
+  "$root/release/train.sh" "$(member_path training)" >&2 7>&-
   compgen -G "$counts/*.profraw" >/dev/null || die "the trained members have written no counts to $counts"
   # With --sparse, a function that has never run has no counts. It is then optimised as usual, instead of for its size.
   "$llvm/llvm-profdata" merge --sparse --output="$1" "$counts"/*.profraw

@@ -2,9 +2,11 @@
 # Compiles the binaries of a release for one architecture, and prints the directory that contains them:
 #   release/programs.sh x86_64|aarch64 [member]
 # With `member`, it compiles only the member. The variables of build.sh select the profile with which the member is optimised.
+# The next build overwrites the directory, so a caller that reads it must hold the lock of cache.sh.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/release/settings.sh"
+. "$root/release/cache.sh"
 . "$root/release/zig.sh"
 . "$root/release/profile.sh"
 architecture="$1" selection="${2:-all}"
@@ -14,8 +16,9 @@ binaries="$METASTORE_CACHE/release/programs/$architecture"
 builds="$CARGO_TARGET_DIR/distribution"
 
 main() {
-  install_zig "$target"
+  check_build_paths
   copy_source
+  install_zig "$target"
   mkdir -p "$binaries"
 
   if has_profile "$architecture"; then
@@ -42,7 +45,7 @@ main() {
 compile() (
   use_zig "$architecture"
   cd "$source/$1"
-  RUSTFLAGS+=" $3" cargo auditable zigbuild --release --locked --target "$target.$GLIBC" --target-dir "$builds/$2" "${@:4}" >&2
+  RUSTFLAGS+=" $3" cargo auditable zigbuild --release --locked --target "$target.$GLIBC" --target-dir "$builds/$2" "${@:4}" >&2 7>&-
 )
 
 # compile_member VARIANT RUST_FLAGS: profiling a member needs its symbol table, which Zig's linker would strip together with the debug

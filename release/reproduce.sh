@@ -6,12 +6,18 @@
 # The variables of build.sh select architectures, binaries and the profile. Without RELEASE_PROFILE, the first build trains one.
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
+. "$root/release/cache.sh"
 case "$*" in
   '')
+    [ -n "${RELEASE_PROGRAMS:-}" ] || lock_cache
     export RELEASE_PROGRAMS="${RELEASE_PROGRAMS:-$METASTORE_CACHE/release/programs/$(uname -m)}"
     [ -x "$RELEASE_PROGRAMS/metastore" ] || die "there are no binaries in $RELEASE_PROGRAMS; \`make release\` compiles them"
     ;;
-  --compile) [ -z "${RELEASE_PROGRAMS:-}" ] || die "--compile cannot be combined with the prebuilt binaries of RELEASE_PROGRAMS" ;;
+  --compile)
+    [ -z "${RELEASE_PROGRAMS:-}" ] || die "--compile cannot be combined with the prebuilt binaries of RELEASE_PROGRAMS"
+    # The target directory of the second build is a temporary one.
+    check_build_path TMPDIR "${TMPDIR:-/tmp}"
+    ;;
   *) die "usage: release/reproduce.sh [--compile]" ;;
 esac
 scratch="$(mktemp -d)"

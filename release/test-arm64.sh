@@ -3,8 +3,10 @@
 set -euo pipefail
 . "$(dirname "$0")/../scripts/environment.sh"
 . "$root/release/settings.sh"
+. "$root/release/cache.sh"
 . "$root/release/zig.sh"
 target=aarch64-unknown-linux-gnu
+check_build_paths
 install_zig "$target"
 command -v qemu-aarch64-static >/dev/null || install_packages "tests for arm64" qemu-user-static
 libraries="$(mktemp -d)"
@@ -21,4 +23,4 @@ if [ ! -e "$handlers/qemu-aarch64" ]; then
 fi
 export QEMU_LD_PREFIX="$libraries"
 cd "$source"
-cargo-zigbuild test --locked --target "$target.$GLIBC" --package metastore-engine --package metastore-wal "$@"
+cargo-zigbuild test --locked --target "$target.$GLIBC" --package metastore-engine --package metastore-wal "$@" 7>&-

@@ -20,16 +20,6 @@ install_zig() {
   fi
 }
 
-# copy_source: copies the last commit, without uncommitted changes, to $source. Only files that differ are written, because
-# cargo recognises changes by the modification time.
-copy_source() {
-  source="$METASTORE_CACHE/release/source"
-  # Git compares the files with this index. Without one it would not delete those of an earlier commit.
-  [ -e "$source.index" ] || rm -rf "$source"
-  mkdir -p "$source"
-  GIT_INDEX_FILE="$source.index" git -C "$root" --work-tree="$source" read-tree --reset -u HEAD
-}
-
 # use_zig ARCHITECTURE: sets the environment of cargo-zigbuild for $source.
 use_zig() {
   export PATH="$tools/bin:$PATH" CARGO_ZIGBUILD_ZIG_PATH="$tools/ziglang/zig"
