@@ -4,7 +4,8 @@
 # packages (base.sh) do not change.
 #   RELEASE_TARGETS    the architectures, by default "x86_64 aarch64". Must include the host's
 #   RELEASE_DIST       an empty output directory to use instead of dist/
-#   RELEASE_PROFILE    the published profile of this commit, with which the member for x86-64 is optimised instead of a new one
+#   RELEASE_PROFILE    the published profile of this commit, with which the member for x86-64 is optimised instead of a new one.
+#                      Must be outside the output directory
 #   PGO=0              compiles that member without a profile, which saves the training and one build
 #   RELEASE_PROGRAMS   for tests: a directory of prebuilt host binaries to package instead of compiling. It may
 #                      contain etcdctl
@@ -31,6 +32,7 @@ umask 022
 
 main() {
   [[ " ${targets[*]} " == *" $(uname -m) "* ]] || die "RELEASE_TARGETS needs $(uname -m): its binary writes the shell completions and the man pages"
+  [[ "${RELEASE_PROFILE:-}" != "$DIST"/* ]] || die "RELEASE_PROFILE is in $DIST, which must be emptied for the release; copy it elsewhere"
   if [ -z "${RELEASE_PROGRAMS:-}" ]; then
     check_build_paths
     lock_cache

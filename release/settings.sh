@@ -8,6 +8,9 @@ DIST="$(realpath --canonicalize-missing "${RELEASE_DIST:-$root/dist}")"
 if [ -n "${RELEASE_PROFILE:-}" ]; then
   [ -f "$RELEASE_PROFILE" ] || die "RELEASE_PROFILE names no file: $RELEASE_PROFILE"
   [ "${PGO:-1}" = 1 ] || die "RELEASE_PROFILE cannot be combined with PGO=0"
+  # llvm-profdata also reads raw and text profiles, but rustc ignores them with a warning. An indexed one begins with these bytes.
+  cmp --silent --bytes=8 "$RELEASE_PROFILE" <(printf '\xfflprofi\x81') ||
+    die "RELEASE_PROFILE is not an indexed profile, such as the .profdata file of a release: $RELEASE_PROFILE"
   RELEASE_PROFILE="$(realpath "$RELEASE_PROFILE")"
 fi
 
