@@ -25,6 +25,10 @@ etcdctl:
 build:
 ifeq ($(PGO),1)
 	@release/member.sh
+else ifneq ($(filter-out 0,$(PGO)),)
+	$(error PGO must be 0 or 1, not $(PGO))
+else ifneq ($(RELEASE_PROFILE),)
+	$(error RELEASE_PROFILE needs PGO=1)
 else
 	@$(CARGO) build --release --package metastore
 	@. scripts/environment.sh && echo "$$CARGO_TARGET_DIR/release/metastore"

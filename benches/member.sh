@@ -8,7 +8,7 @@
 select_member() {
   local changes
   if [ -n "${METASTORE_BIN:-}" ]; then
-    [ -x "$METASTORE_BIN" ] || die "METASTORE_BIN must be an executable file, but $METASTORE_BIN is not"
+    [[ -f "$METASTORE_BIN" && -x "$METASTORE_BIN" ]] || die "METASTORE_BIN must be an executable file, but $METASTORE_BIN is not"
     export METASTORE_BIN
     commit="${COMMIT:-unknown}"
     return
