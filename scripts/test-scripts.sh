@@ -243,6 +243,85 @@ soak
 expect results "$(awk -F ' [|] ?' 'NR > 6 { printf "%s/", $5 }' "$scratch/soak/tests/soak/results.md")" "passed: 7 kills/passed: first; …/passed/"
 expect "kept output" "$(xargs <"$scratch/cache/soak/many.passed.log")" "soak: first soak: second"
 
+# release VARIABLE=VALUE... COMMAND...: runs a command in a repository with the scripts of a release; sets $code and $output.
+release() {
+  code=0
+  output="$(in_repository "$@" 2>&1)" || code=$?
+}
+in_repository() { timeout 20 env -i --chdir="$repository" PATH="$PATH" HOME="$scratch" METASTORE_CACHE="$scratch/cache" "$@"; }
+repository="$scratch/release"
+lock="$scratch/cache/release/source.lock"
+mkdir "$repository"
+(
+  cd "$root"
+  cp --parents Makefile Cargo.toml server/src/version.rs scripts/{environment,go}.sh benches/member.sh \
+    release/{archive,build,cache,member,settings}.sh "$repository/"
+  cd "$repository"
+  echo '#!/bin/sh' | tee release/{install-tools,licenses}.sh >scripts/cargo.sh
+  # Each binary is a copy of the file `code`. The command in BEFORE runs first.
+  cat >release/programs.sh <<'END'
+#!/usr/bin/env bash
+set -e
+. scripts/environment.sh
+. release/cache.sh
+eval "${BEFORE:-}"
+copy_source
+for binary in metastore{,-volume,-archive,-operator} kubectl-metastore etcdctl; do
+  install -D "$source/code" "$METASTORE_CACHE/release/programs/$1/$binary"
+done
+echo "$METASTORE_CACHE/release/programs/$1"
+END
+  printf '#!/bin/sh\necho "$1" >code && git add code && git -c user.name=test -c user.email=test@example.com commit --quiet -m "$1"\n' >commit.sh
+  chmod +x commit.sh release/*.sh scripts/cargo.sh
+)
+in_repository git -c init.defaultBranch=main init --quiet
+in_repository ./commit.sh first
+
+case="a commit while a member is built"; release BEFORE="./commit.sh second" release/member.sh; first="$output"
+expect code "$code" 0; expect member "$(cat "$first")" first
+
+case="a member of other code"; release release/member.sh
+expect member "$(cat "$output")" second; expect "the earlier member" "$(cat "$first")" first
+
+case="many members"; mkdir "$scratch"/cache/release/members/old-{1..9}; touch --date=@2000 "$scratch"/cache/release/members/old-*
+release release/member.sh
+expect members "$(ls "$scratch/cache/release/members" | wc -l)" 8; expect "the earlier member" "$(cat "$first")" first
+
+case="a second build while a member is built"; release BEFORE="! flock --nonblock $lock true || exit 1" release/member.sh
+expect code "$code" 0
+
+case="a member while another build runs"
+output="$(exec 6>"$lock"; flock 6; in_repository release/member.sh 2>&1 6>&- | { read -r line; flock --unlock 6; echo "$line"; cat; })" || true
+expect output "$output" "*another build uses*waiting for it*/metastore"
+
+case="a commit during a release"; release BEFORE="flock --nonblock $lock true || ./commit.sh third" release/build.sh
+expect code "$code" 1; expect output "$output" "error: HEAD has moved*"; expect files "$(ls "$repository/dist")" ""
+
+case="a profile in dist/"; printf '\xfflprofi\x81' >"$repository/dist/a.profdata"
+release RELEASE_PROFILE=dist/a.profdata release/build.sh
+expect code "$code" 1; expect output "$output" "*copy it elsewhere"; expect files "$(ls "$repository/dist")" a.profdata
+
+case="a raw profile"; printf '\x81rforpl\xff' >"$scratch/raw"; release RELEASE_PROFILE="$scratch/raw" release/member.sh
+expect code "$code" 1; expect output "$output" "*not an indexed profile*"
+
+for setting in "METASTORE_CACHE=$scratch/a b" CARGO_TARGET_DIR=target; do
+  case="a release with $setting"; release "$setting" release/build.sh
+  expect code "$code" 1; expect output "$output" "*${setting%%=*} must be an absolute path without spaces*"
+done
+
+case="make build without a profile"; release make build PGO=0
+expect code "$code" 0; expect output "$output" "$scratch/cache/target/release/metastore"
+
+case="make build with a wrong PGO"; release make build PGO=yes
+expect code "$code" 2; expect output "$output" "*PGO must be 0 or 1, not yes*"
+
+case="make build with a profile that it would not use"; release make build RELEASE_PROFILE=dist/a.profdata
+expect code "$code" 2; expect output "$output" "*RELEASE_PROFILE needs PGO=1*"
+
+case="a directory as the member of a benchmark"
+release METASTORE_BIN="$scratch" bash -c '. scripts/environment.sh; . benches/member.sh; select_member'
+expect code "$code" 1; expect output "$output" "*METASTORE_BIN must be an executable file*"
+
 case="this machine"
 expect "its own id" "$(id -u)" "$(stat -c %u /proc/self)"
 
