@@ -8,8 +8,9 @@
 //! 3. `log` is renamed to `<wal-dir>`, or its files are moved there.
 //!
 //! If step 1 or 2 fails, both staging directories are deleted. If the process is killed before step
-//! 2, the next run deletes them. If step 3 was not completed, the member completes it when it
-//! starts. See `metastore_raft::initial_log` for the log.
+//! 2, the next run deletes them, and so does an old member that is moved back. If step 3 was not
+//! completed, the new member completes it when it starts. See `metastore_raft::initial_log` for the
+//! log.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -30,7 +31,7 @@ use metastore_state_machine::exported_state::{
 use metastore_state_machine::{AppliedState, LogPosition};
 
 use crate::directory::import_layout::Layout;
-use crate::directory::staging::{LOG, STAGING_DIR, finish_interrupted_rename, staged_log_path};
+use crate::directory::staging::{LOG, STAGING_DIR, finish_build, staged_log_path};
 use crate::directory::{self, DataDirectory, Location, resolve_links};
 use crate::file_lock::FileLock;
 use crate::identity::Identity;
@@ -307,15 +308,19 @@ impl StagedDataDir {
     }
 
     /// Moves the built files to their final places.
-    fn finish(mut self) -> io::Result<()> {
+    fn finish(mut self) -> anyhow::Result<()> {
         let directory = &self.target.directory;
-        fs::rename(self.path.join("member"), directory.join("member"))?;
+        let member = self.path.join("member");
+        // A member that starts now would move the log at the same time.
+        let _lock = directory::lock(&member)?;
+        fs::rename(&member, directory.join("member"))
+            .with_context(|| format!("move {}", member.display()))?;
         self.finished = true;
 
         // An import whose `member` was deleted may have left its fence and its placeholder. They
         // are removed, because earlier versions of MetaStore refuse a member beside the fence.
         Layout::of(directory).remove_leftovers()?;
-        finish_interrupted_rename(&self.target)
+        finish_build(&self.target).context("move the log to its place")
     }
 }
 

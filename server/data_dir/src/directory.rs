@@ -93,11 +93,6 @@ impl DataDirectory {
             create_private_dir(directory)?;
         }
         let lock = lock(&member)?;
-        // A restore may have been killed before it had moved the log to its place.
-        if !is_new {
-            staging::finish_interrupted_rename(location)
-                .map_err(failure("settle", &location.directory))?;
-        }
 
         // Another process may have changed the directory before it was locked.
         let existing = read_matching(&member, location.engine)?;
@@ -107,7 +102,11 @@ impl DataDirectory {
             .unwrap_or_else(|| member.join("log"));
         let state = member.join("state");
         let marker = match existing {
-            Some(marker) => marker,
+            Some(marker) => {
+                // A restore may have been killed before it had moved the log to its place.
+                staging::settle_killed_build(location, &marker, &log)?;
+                marker
+            }
             None => Marker::create(&member, location.engine)?,
         };
 

@@ -126,21 +126,11 @@ fn log_directory_can_be_inside_the_data_directory() {
 }
 
 #[test]
-fn interrupted_rename_of_the_log_is_finished() {
-    let (root, data) = new_location_with_log();
-    let staged = partially_built(&data);
-    let member = data.directory.join("member");
-    fs::rename(staged.path.join("member"), member).expect("renamed");
-    kill(staged);
-    // An earlier build, which was killed during its write test, has left this file.
-    let staging = root.path().join("log.restoring");
-    fs::write(staging.join(directory::WRITE_TEST_FILE), "").expect("written");
-
-    for _ in 0..2 {
-        finish_interrupted_rename(&data).expect("settled");
-        assert_eq!(names(root.path()), ["a.etcd", "log"]);
-        assert_eq!(names(&data.directory), ["member"]);
-    }
+fn path_of_the_log_can_end_with_a_dot() {
+    let (root, mut data) = new_location();
+    data.log_directory = Some(root.path().join("log/."));
+    partially_built(&data).finish().expect("finished");
+    assert_eq!(names(&root.path().join("log")), ["1.wal"]);
 }
 
 #[test]
@@ -175,12 +165,9 @@ fn empty_log_directory_is_filled_without_being_replaced() {
     drop(partially_built(&data));
     assert_eq!(names(&log), [LOST_AND_FOUND]);
 
-    // The process is killed between the two moves.
     let staged = partially_built(&data);
     assert_eq!(names(root.path()), ["a.etcd", "log"]);
-    fs::rename(staged.path.join("member"), data.directory.join("member")).expect("renamed");
-    kill(staged);
-    finish_interrupted_rename(&data).expect("settled");
+    staged.finish().expect("finished");
     assert_eq!(names(&log), ["1.wal", LOST_AND_FOUND]);
 }
 
