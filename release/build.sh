@@ -41,7 +41,7 @@ main() {
   if [ -z "${RELEASE_DIST:-}" ]; then rm -rf "$DIST"; fi
   mkdir -p "$DIST"
   [ -z "$(ls -A "$DIST")" ] || die "RELEASE_DIST is not an empty directory: $DIST"
-  [ -n "${RELEASE_PROGRAMS:-}" ] || git diff --quiet HEAD || say "uncommitted changes are not included in the release"
+  [ -n "${RELEASE_PROGRAMS:-}" ] || git diff --quiet HEAD || say "uncommitted changes are not compiled, but those of charts and package files are included"
   local target
   for target in "${targets[@]}"; do debian_name "$target" >/dev/null; done
   if [ -n "${RELEASE_PROGRAMS:-}" ]; then targets=("$(uname -m)") GZIP_LEVEL=1; fi
