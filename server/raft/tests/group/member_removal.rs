@@ -65,6 +65,9 @@ async fn a_removed_member_runs_until_its_vote_is_removed() {
     let removed = group.start(REMOVED, &ids, None).await;
     until("a leader", || removed.leader().is_some()).await;
     removed.transfer_leadership_to(M1).await;
+    // The log renames this file in the background, which must not happen during the copy below.
+    let next_segment = group.directory_of(M1).join("log/0000000000000002.wal");
+    until("the next segment is prepared", || next_segment.exists()).await;
 
     let (proposing, exiting) = (leader.raft.clone(), removed.raft.clone());
     // There is no response, because the leader fails.
