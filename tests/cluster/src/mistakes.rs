@@ -17,11 +17,12 @@ mod timeline;
 mod verdict;
 mod writes;
 
+use std::fs;
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use metastore_harness::released_binary;
 pub use motif::{CommandMotif, MachineMotif, Motif};
 use plan::Plan;
@@ -62,7 +63,7 @@ pub fn run(seeds: &[u64], options: Options) -> Result<()> {
     let mut waiting = seeds.iter().copied();
     let mut running: Vec<(u64, JoinHandle<_>)> = Vec::new();
     while waiting.len() + running.len() > 0 {
-        let has_room = has_spare_cpu() && running.len() < options.parallel || running.is_empty();
+        let has_room = has_spare_cpu()? && running.len() < options.parallel || running.is_empty();
         if has_room && let Some(seed) = waiting.next() {
             running.push((
                 seed,
@@ -94,14 +95,32 @@ pub fn run(seeds: &[u64], options: Options) -> Result<()> {
     Ok(())
 }
 
-/// Sleeps for a moment, and returns whether the thread woke up in time. Starved members elect no leader, so a busy
-/// machine runs fewer sequences at a time.
-fn has_spare_cpu() -> bool {
-    const NAP: Duration = Duration::from_millis(10);
-    const NAPS: u32 = 30;
-    let began = Instant::now();
-    (0..NAPS).for_each(|_| thread::sleep(NAP));
-    began.elapsed() < NAP * NAPS * 3 / 2
+/// Watches the machine for a moment, and returns whether few threads wait for a core. Starved
+/// members elect no leader and leave gaps in their backups, so a busy machine runs fewer sequences
+/// at a time. A sleep that ends in time proves nothing, because Linux prefers threads that wake.
+fn has_spare_cpu() -> Result<bool> {
+    const MAX_RUNNABLE_THREADS_PER_CORE: usize = 8;
+    const SAMPLES: usize = 30;
+    const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
+
+    let mut sum = 0;
+    for _ in 0..SAMPLES {
+        thread::sleep(SAMPLE_INTERVAL);
+        sum += count_runnable_threads()?;
+    }
+
+    let cores = thread::available_parallelism()?.get();
+    Ok(sum / SAMPLES < cores * MAX_RUNNABLE_THREADS_PER_CORE)
+}
+
+/// The fourth field of `/proc/loadavg` has the runnable threads and all threads, such as `3/412`.
+fn count_runnable_threads() -> Result<usize> {
+    let text = fs::read_to_string("/proc/loadavg")?;
+    let count = text
+        .split([' ', '/'])
+        .nth(3)
+        .and_then(|field| field.parse().ok());
+    count.with_context(|| format!("/proc/loadavg has no number of runnable threads: {text}"))
 }
 
 /// Each sequence has its own thread and runtime, because it blocks while it copies and searches files.
