@@ -8,6 +8,6 @@ here="$(cd "$(dirname "$0")" && pwd)"
 . "$root/scripts/packages.sh"
 "$here/build.sh" 1.34 >/dev/null
 programs="$("$root/tests/kubernetes/lab/build.sh" kwok)"
-[ -n "${METASTORE_BIN:-}" ] || "$root/scripts/cargo.sh" build --locked --release --package metastore
-export METASTORE_BIN="${METASTORE_BIN:-$CARGO_TARGET_DIR/release/metastore}" METASTORE_LAB_PROGRAMS="$programs"
+METASTORE_BIN="$("$root/scripts/optimised-member.sh")"
+export METASTORE_BIN METASTORE_LAB_PROGRAMS="$programs"
 exec "$root/scripts/cargo.sh" test "${server_packages[@]}" --test endurance -- --nocapture

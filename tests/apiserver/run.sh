@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests real kube-apiservers on MetaStore. METASTORE_KUBERNETES (1.34,1.37; also 1.38) selects their versions,
 # METASTORE_APISERVER_STORES (rocksdb) the store: rocksdb, memory, or etcd to verify the cases.
-# Arguments are passed to the test binary.
+# METASTORE_BIN is the binary of the member; built if unset. Arguments are passed to the test binary.
 set -euo pipefail
 here="$(cd "$(dirname "$0")" && pwd)"
 . "$here/../../scripts/environment.sh"
@@ -9,8 +9,7 @@ here="$(cd "$(dirname "$0")" && pwd)"
 "$root/tests/reference/build.sh" >/dev/null
 versions="${METASTORE_KUBERNETES:-1.34,1.37}"
 for version in ${versions//,/ }; do "$here/build.sh" "$version" >/dev/null; done
-"$root/scripts/cargo.sh" build --locked --release --package metastore
-METASTORE_BIN="${METASTORE_BIN:-$CARGO_TARGET_DIR/release/metastore}"
+METASTORE_BIN="$("$root/scripts/optimised-member.sh")"
 export METASTORE_BIN
 say "Kubernetes $versions on ${METASTORE_APISERVER_STORES:-rocksdb}"
 results="$(mktemp)"

@@ -34,11 +34,8 @@ ln -s "$reference/etcdctl" "$reference/etcdutl" "$work/bin/"
 case "${TARGET:-metastore}" in
   etcd) ln -s "$reference/etcd" "$work/bin/etcd" ;;
   metastore)
-    if [ -z "${METASTORE_BIN:-}" ]; then
-      "$root/scripts/cargo.sh" build --locked --release --package metastore
-      METASTORE_BIN="$CARGO_TARGET_DIR/release/metastore"
-    fi
-    ln -s "$(realpath "$METASTORE_BIN")" "$work/bin/etcd"
+    METASTORE_BIN="$("$root/scripts/optimised-member.sh")"
+    ln -s "$METASTORE_BIN" "$work/bin/etcd"
     ;;
   *) die "TARGET must be etcd or metastore" ;;
 esac

@@ -68,10 +68,7 @@ trap 'rm -rf "$scratch"' EXIT
 guest="$scratch/guest"
 install_tools
 [ -d "$kernel" ] || fetch_kernel
-if [ -z "${METASTORE_BIN:-}" ]; then
-  "$root/scripts/cargo.sh" build --locked --release --package metastore
-  METASTORE_BIN="$CARGO_TARGET_DIR/release/metastore"
-fi
+METASTORE_BIN="$("$root/scripts/optimised-member.sh")"
 
 mkdir -p "$guest"/{bin,dev,proc,sys,tmp,data}
 add_binary "$METASTORE_BIN" metastore
