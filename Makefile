@@ -183,9 +183,9 @@ cost-update:
 conformance:
 	@tests/conformance/run.sh
 
-## conformance-all: like conformance, with more generated calls and the slow cases
+## conformance-all: like conformance, with more generated calls and the slow cases, and only four cases at a time
 conformance-all:
-	@METASTORE_DIFFERENTIAL_SECONDS=300 tests/conformance/run.sh --include-ignored
+	@METASTORE_DIFFERENTIAL_SECONDS=300 TEST_THREADS="$${TEST_THREADS:-4}" tests/conformance/run.sh --include-ignored
 
 ## cluster: run the cluster tests of both other tiers
 cluster:
