@@ -8,7 +8,7 @@
 select_member() {
   local changes
   if [ -n "${METASTORE_BIN:-}" ]; then
-    [[ -f "$METASTORE_BIN" && -x "$METASTORE_BIN" ]] || die "METASTORE_BIN must be an executable file, but $METASTORE_BIN is not"
+    METASTORE_BIN="$("$root/scripts/optimised-member.sh")" || exit
     export METASTORE_BIN
     commit="${COMMIT:-unknown}"
     return
@@ -24,8 +24,7 @@ select_member() {
       say "there are uncommitted changes, so the member is built without a profile; compare it only with a run with PGO=0"
       commit+=", changed"
     fi
-    "$root/scripts/cargo.sh" build --locked --release --package metastore
-    METASTORE_BIN="$CARGO_TARGET_DIR/release/metastore"
+    METASTORE_BIN="$("$root/scripts/optimised-member.sh")" || exit
     commit+=", without a profile"
   fi
   export METASTORE_BIN

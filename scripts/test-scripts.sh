@@ -254,7 +254,7 @@ lock="$scratch/cache/release/source.lock"
 mkdir "$repository"
 (
   cd "$root"
-  cp --parents Makefile Cargo.toml server/src/version.rs scripts/{environment,go}.sh benches/member.sh \
+  cp --parents Makefile Cargo.toml server/src/version.rs scripts/{environment,go,optimised-member}.sh benches/member.sh \
     release/{archive,build,cache,member,settings}.sh "$repository/"
   cd "$repository"
   echo '#!/bin/sh' | tee release/{install-tools,licenses}.sh >scripts/cargo.sh
